@@ -32,8 +32,19 @@ fn is_equal(node: &Node, key: &str, value: &str) -> Option<bool> {
             Role::Manager => "manager",
         }),
         "node.platform.os" => is(&platform.os),
-        "node.platform.arch" => is(&platform.architecture),
+        "node.platform.arch" => {
+            Some(architecture(&platform.architecture) == architecture(&value.to_ascii_lowercase()))
+        }
         _ => None,
+    }
+}
+
+/// Images name an architecture as Go does, and Swarm's nodes as uname(2) does.
+pub(super) fn architecture(name: &str) -> &str {
+    match name {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
     }
 }
 
@@ -65,7 +76,7 @@ mod tests {
         let labels = [("disk", "ssd")];
         node.description.labels = labels.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
         node.description.platform.os = "linux".to_owned();
-        node.description.platform.architecture = "x86_64".to_owned();
+        node.description.platform.architecture = "amd64".to_owned();
         [Operator::Equal, Operator::NotEqual].map(|operator| {
             let (key, value) = (key.to_owned(), value.to_owned());
             let constraint = Constraint {
@@ -88,6 +99,7 @@ mod tests {
             ("Node.Role", "worker"),
             ("node.platform.os", "Linux"),
             ("node.platform.arch", "X86_64"),
+            ("node.platform.arch", "amd64"),
             ("node.labels.zone", "west"),
             ("NODE.LABELS.zone", "west"),
             ("engine.labels.disk", "SSD"),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::spec::Platform;
 
-use super::constraint::meets;
+use super::constraint::{architecture, meets};
 use super::node_info::{NodeInfo, host_ports};
 use crate::object::{NodeState, Slot, Task};
 
@@ -51,16 +51,9 @@ pub(super) fn misfit(task: &Task, host: &NodeInfo) -> Option<Misfit> {
 }
 
 fn runs(has: &Platform, wanted: &[Platform]) -> bool {
-    fn architecture(platform: &Platform) -> &str {
-        match platform.architecture.as_str() {
-            "x86_64" => "amd64",
-            "aarch64" => "arm64",
-            other => other,
-        }
-    }
     let fits = |wanted: &Platform| {
         let is_any = wanted.architecture.is_empty();
-        (is_any || architecture(wanted) == architecture(has))
+        (is_any || architecture(&wanted.architecture) == architecture(&has.architecture))
             && (wanted.os.is_empty() || wanted.os == has.os)
     };
     wanted.is_empty() || wanted.iter().any(fits)
