@@ -9,11 +9,12 @@ use std::time::Duration;
 use api::{NodeApi as _, Resource};
 use model::steering::Handover;
 
+use crate::data::other_copies;
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::service_of_task;
 use crate::plan::{Remarks, groups, select};
-use crate::session::{Migration, Options};
+use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;
 use crate::survey::Survey;
@@ -54,15 +55,7 @@ impl Migration {
     /// Leads a group from any phase to the swarm.
     pub(crate) async fn undo(&self, journal: &mut Journal, group: &mut Group) -> Result<()> {
         // A short limit for netd's tasks must not cut off the way back.
-        let options = Options {
-            timeout: self.options.timeout.max(MIN_TIMEOUT),
-            ..self.options.clone()
-        };
-        let patient = Self {
-            netd: self.netd.clone(),
-            options,
-            report: self.report,
-        };
+        let patient = self.with_timeout(self.options.timeout.max(MIN_TIMEOUT));
         let undone = Box::pin(patient.try_undo(journal, group)).await;
         undone.map_err(|it| group.unfinished(it))
     }
@@ -198,10 +191,22 @@ impl Migration {
             })
             .await?;
         }
+        let own = self.netd.cluster_volumes().await?;
+        for (machine, volume) in other_copies(group, survey).filter(|it| it.1.is_device()) {
+            let (name, node) = (&volume.name, &machine.node.name);
+            if own.iter().any(|it| {
+                it.name == *name && it.node.as_ref() == Some(node) && it.options == volume.options
+            }) {
+                self.until(async || {
+                    found(self.netd.remove_volume_on(name, node).await).map(|_| Vec::new())
+                })
+                .await?;
+            }
+        }
         Ok(())
     }
 
-    async fn resume(&self, survey: &Survey, group: &Group) -> Result<()> {
+    pub(crate) async fn resume(&self, survey: &Survey, group: &Group) -> Result<()> {
         let swarm = Side::Swarm(survey.manager());
         (self.report)(format!("{}: starting the swarm's tasks", group.name()));
         let is_switched = self
@@ -239,7 +244,7 @@ impl Migration {
         Ok(())
     }
 
-    pub(crate) async fn resume_specs(&self, survey: &Survey, group: &Group) -> Result<()> {
+    async fn resume_specs(&self, survey: &Survey, group: &Group) -> Result<()> {
         let swarm = Side::Swarm(survey.manager());
         for service in self.services(swarm, group).await? {
             let member = &group.services[service.name()];

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::journal::{Member, VolumeCopy};
+use crate::journal::{Group, Member, VolumeCopy};
 use crate::objects::{Object, Volume, items, list, text};
 use crate::spec;
 use crate::survey::{Machine, Survey};
@@ -98,6 +98,21 @@ pub(crate) fn stray_volumes(survey: &Survey) -> impl Iterator<Item = (&Machine, 
             .map(move |it| (machine, it))
     });
     filled.filter(move |(_, it)| !is_used(&it.name))
+}
+
+/// The volumes with the names of a group's on its other nodes.
+pub(crate) fn other_copies<'a>(
+    group: &'a Group,
+    survey: &'a Survey,
+) -> impl Iterator<Item = (&'a Machine, &'a Volume)> {
+    let all = survey
+        .members()
+        .flat_map(|(_, machine)| machine.facts.volumes.iter().map(move |it| (machine, it)));
+    let moved = group.volumes();
+    all.filter(move |(machine, volume)| {
+        let namesakes = || moved.iter().filter(|it| it.name == volume.name);
+        namesakes().next().is_some() && namesakes().all(|it| it.node != machine.node.name)
+    })
 }
 
 pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
@@ -246,11 +261,26 @@ impl Located {
                 .filter(|(_, it)| !it.options.is_empty() || it.driver != "local")
                 .map(|(it, _)| &it.node.name);
             let is_known = self.member.volumes.iter().any(|it| it.name == *name);
-            let chosen = if used.is_empty() || spec::is_global(&service.spec) {
+            let allowed = survey
+                .members()
+                .filter(|it| spec::allows(&service.spec, it.0));
+            let allowed = BTreeSet::from_iter(allowed.map(|it| &it.1.node.name));
+            let mut chosen = if used.is_empty() || spec::is_global(&service.spec) {
                 filled.iter().copied().chain(devices).collect()
+            } else if !is_known && used.is_disjoint(&allowed) && !filled.is_disjoint(&allowed) {
+                &filled & &allowed
             } else {
                 used
             };
+            if chosen.is_empty() {
+                // An empty one has an owner and a mode.
+                chosen.extend(
+                    copies()
+                        .map(|it| &it.0.node.name)
+                        .find(|it| allowed.contains(it))
+                        .filter(|_| copies().count() == 1),
+                );
+            }
             let is_single = !spec::is_global(&service.spec)
                 && spec::replicas(&service.spec).is_none_or(|it| it < 2);
             if is_single && chosen.intersection(&filled).count() > 1 {

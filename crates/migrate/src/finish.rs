@@ -28,7 +28,7 @@ impl Migration {
                 self.check_end(&survey, &journal).await?;
                 self.copy_unused(&survey, &self.on(survey.manager(), Step::Secrets).await?)
                     .await?;
-                self.declare_devices(&survey).await?;
+                self.declare_devices(stray_volumes(&survey)).await?;
                 for (_, machine) in survey.members().filter(|it| it.1.manages_swarm()) {
                     let path: PathBuf = self.on(&machine.node, Step::SaveSwarm).await?;
                     (self.report)(format!(
@@ -102,29 +102,6 @@ impl Migration {
             .map(|it| (it.node.id.clone(), self.socket(&it.node)))
             .collect();
         journal.write(&self.netd).await
-    }
-
-    /// Gives netd the volumes on devices that no service has now. A later one would get an empty directory under that name.
-    async fn declare_devices(&self, survey: &Survey) -> Result<()> {
-        let mut remarks = Remarks::default();
-        for (machine, it) in stray_volumes(survey).filter(|it| it.1.is_device()) {
-            let spec = api::VolumeSpec {
-                name: Some(it.name.clone()),
-                options: it.options.clone(),
-                labels: it.labels.clone(),
-            };
-            if let Err(error) = self.on::<()>(&machine.node, Step::Declare(spec)).await {
-                remarks.object(
-                    &self.options,
-                    &it.name,
-                    format!(
-                        "netd does not get volume {} on {}: {error}",
-                        it.name, machine.node.name
-                    ),
-                );
-            }
-        }
-        refuse(remarks.blockers.into_iter().collect())
     }
 
     async fn check_end(&self, survey: &Survey, journal: &Journal) -> Result<()> {

@@ -6,13 +6,14 @@
 //! | `Switching` | the ports switch, and the swarm's tasks stop | the swarm's tasks stop, the volumes move, netd's tasks start |
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use model::spec::unnamed_volume;
 use model::steering::Handover;
 use serde_json::Value;
 
-use crate::data::locate;
+use crate::data::{locate, other_copies};
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
@@ -23,6 +24,9 @@ use crate::spec;
 use crate::step::{Secrets, Step};
 use crate::survey::Survey;
 use crate::switch::Side;
+
+/// Time for the swarm's tasks of an unfinished return, before a move does without them.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Migration {
     /// Moves these stacks, or all if there is none, and continues an interrupted move.
@@ -48,11 +52,16 @@ impl Migration {
                     self.conclude(&mut journal, &mut group, switched).await?;
                 } else if group.phase == Phase::Resuming && group.stops_first {
                     // The swarm has all, and its tasks may never start.
-                    let members = group.services.values();
-                    journal
-                        .awaited
-                        .extend(members.map(|it| (it.id.clone(), it.running)));
-                    self.resume_specs(&survey, &group).await?;
+                    match Box::pin(self.with_timeout(RESUME_TIMEOUT).resume(&survey, &group)).await
+                    {
+                        Err(Error::Timeout(_)) => journal.awaited.extend(
+                            group
+                                .services
+                                .values()
+                                .map(|it| (it.id.clone(), it.running)),
+                        ),
+                        other => other?,
+                    }
                     self.release_volumes(&group).await?;
                     journal.enter(&self.netd, &mut group, Phase::Swarm).await?;
                 } else {
@@ -189,6 +198,7 @@ impl Migration {
         if group.stops_first {
             self.restart(journal, survey, group).await?;
             self.add_guards(survey, group).await?;
+            self.declare_devices(other_copies(group, survey)).await?;
         } else {
             self.await_tasks(Side::Netd, group).await?;
             self.hand_ports_to(Side::Netd, survey, group).await?;

@@ -56,8 +56,20 @@ impl Migration {
                 .into_iter()
                 .filter(|it| machine.volume(it).is_some())
             {
-                self.on::<()>(&machine.node, Step::Reveal(name.clone()))
-                    .await?;
+                let node = &machine.node;
+                if group
+                    .volumes()
+                    .iter()
+                    .all(|it| it.name != *name || it.node != node.name)
+                {
+                    self.on::<()>(node, Step::Reveal(name.clone())).await?;
+                } else if machine.volume(name).is_some_and(|it| it.has_unused_files) {
+                    self.on::<()>(node, Step::Outdate(name.clone())).await?;
+                    (self.report)(format!(
+                        "{}: dockerd's unused copy of {name} is now `_data.old-N`",
+                        node.name
+                    ));
+                }
             }
             for name in names(group).into_iter().filter(is_guard) {
                 let users = machine

@@ -2,6 +2,7 @@
 
 mod facts;
 mod files;
+mod firewall;
 mod raft;
 
 use std::io;
@@ -75,6 +76,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         }
         Step::Hide(name) => json!(node.rename_unused(&name, files::hide).await?),
         Step::Reveal(name) => json!(node.rename_unused(&name, files::reveal).await?),
+        Step::Outdate(name) => json!(node.rename_unused(&name, files::outdate).await?),
         Step::SaveSwarm => {
             let (swarm, archive) = (
                 node.swarm_directory().await?,

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::engine::Call;
 use crate::error::{Error, Result, found, refuse};
 use crate::journal::{Group, Journal, Phase};
-use crate::objects::{Object, items, list, text};
+use crate::objects::{Object, Volume, items, list, text};
 use crate::plan::{Remarks, groups, network_conflict};
 use crate::session::Migration;
 use crate::spec;
@@ -114,6 +114,32 @@ impl Migration {
         self.copy_node_specs(survey).await?;
         self.copy_objects(survey, secrets, |id| !used.contains(id))
             .await
+    }
+
+    /// Gives netd those of these volumes that are on devices. A later task would get an empty directory under that name.
+    pub(crate) async fn declare_devices<'a>(
+        &self,
+        volumes: impl Iterator<Item = (&'a Machine, &'a Volume)>,
+    ) -> Result<()> {
+        let mut remarks = Remarks::default();
+        for (machine, it) in volumes.filter(|it| it.1.is_device()) {
+            let spec = api::VolumeSpec {
+                name: Some(it.name.clone()),
+                options: it.options.clone(),
+                labels: it.labels.clone(),
+            };
+            if let Err(error) = self.on::<()>(&machine.node, Step::Declare(spec)).await {
+                remarks.object(
+                    &self.options,
+                    &it.name,
+                    format!(
+                        "netd does not get volume {} on {}: {error}",
+                        it.name, machine.node.name
+                    ),
+                );
+            }
+        }
+        refuse(remarks.blockers.into_iter().collect())
     }
 
     /// Once netd has services, a change could stop their tasks: no node is then drained.

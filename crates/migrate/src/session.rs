@@ -46,6 +46,17 @@ pub struct Migration {
 }
 
 impl Migration {
+    pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            netd: self.netd.clone(),
+            options: Options {
+                timeout,
+                ..self.options.clone()
+            },
+            report: self.report,
+        }
+    }
+
     /// The path of dockerd's socket on a node.
     pub(crate) fn socket(&self, node: &Node) -> PathBuf {
         self.options.socket.replace("{name}", &node.name).into()

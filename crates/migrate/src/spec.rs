@@ -102,6 +102,11 @@ pub(crate) fn gives_up(spec: &Value) -> bool {
     policy["Condition"] == "none" || policy["MaxAttempts"].as_u64() > Some(0)
 }
 
+/// Whether a task that succeeds stays down.
+pub(crate) fn may_finish(spec: &Value) -> bool {
+    ["none", "on-failure"].contains(&text(&spec["TaskTemplate"]["RestartPolicy"]["Condition"]))
+}
+
 pub(crate) fn is_parked(spec: &Value) -> bool {
     items(&spec["TaskTemplate"]["Placement"]["Constraints"])
         .iter()

@@ -1,6 +1,6 @@
 //! The requests that netctl sends to single nodes, and their answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -60,6 +60,8 @@ pub(crate) enum Step {
     Hide(String),
     /// Undoes that.
     Reveal(String),
+    /// Sets those files aside for good.
+    Outdate(String),
     /// Saves a manager's directory of the swarm; returns the path of the archive.
     SaveSwarm,
     /// Ends dockerd for good, and restarts netd; returns whether systemd has done so.
@@ -79,6 +81,8 @@ pub(crate) struct Facts {
     pub(crate) settings: Vec<String>,
     /// The names of restrictions that hold for its containers alone.
     pub(crate) restrictions: Vec<String>,
+    /// The chains of the host's firewall that may refuse clients.
+    pub(crate) chains: BTreeSet<String>,
     /// Of netd's state directory.
     pub(crate) free_bytes: u64,
 }

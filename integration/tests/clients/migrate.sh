@@ -43,6 +43,10 @@ eventually page 8080
 
 refuses 'only the swarm has autolock' migrate move web
 netctl cluster update --autolock &>/dev/null
+filter() { nsenter "--net=/run/netns/$LAB-n1" iptables -t raw "$1" PREROUTING -s 203.0.113.9 -j DROP; }
+filter -A
+refuses 'refuses packets in PREROUTING' migrate move web
+filter -D
 refuses 'no stack wbe' migrate move wbe
 for node in n1 n2; do on swarm/$node run --rm --network none -v twice:/data web:1 touch /data/file; done
 start twice --replicas 0 --mount src=twice,dst=/data web:1
@@ -161,13 +165,16 @@ prints stale swarm run --rm --network none -v named:/data web:1 ls /data
 
 # Neither a lost path nor another volume under the same name costs a running task its files.
 mkdir device
-swarm volume create -o type=none -o o=bind -o "device=$PWD/device" disk >/dev/null
+for node in n1 n2; do on swarm/$node volume create -o type=none -o o=bind -o "device=$PWD/device" disk >/dev/null; done
 start disk --constraint node.hostname==n1 --mount src=disk,dst=/data web:1
 eventually in_swarm n1 disk true
 mv device renamed
 refuses 'device, which n1 lacks' migrate move disk
 mv renamed device
 eventually migrate move disk
+prints "$PWD/device" on n2 volume inspect -f '{{.Options.device}}' disk
+migrate back disk >&2
+migrate move disk >&2
 netctl service scale disk=0 >&2
 eventually netctl volume rm disk
 netctl volume import disk -i web.tar >&2

@@ -114,6 +114,19 @@ impl Migration {
             if member.fingerprint.is_some() && own != member.fingerprint {
                 remarks.object(&self.options, name, changed_in_netd(name));
             }
+            if group.phase == Phase::Moved
+                && member.running == 0
+                && member.replicas > Some(0)
+                && spec::may_finish(&theirs.spec)
+            {
+                remarks.object(
+                    &self.options,
+                    name,
+                    format!(
+                        "the swarm would run the finished {name} again: remove it in both clusters"
+                    ),
+                );
+            }
             if has_blocks && !items(&theirs.endpoint["Ports"]).is_empty() {
                 remarks.object(
                     &self.options,

@@ -140,7 +140,8 @@ fn relocate(member: &mut Member, copies: &[&api::Volume], is_global: bool) {
                     it < 2 || copies.iter().filter(|it| it.name == *name).count() == 1
                 })
         });
-        if owner.is_some_and(|it| *it != node) {
+        let is_only_declared = !volume.options.is_empty() && volume.used_by.is_empty();
+        if owner.map_or(is_only_declared, |it| *it != node) {
             continue;
         }
         let known = || member.volumes.iter().filter(|it| it.name == *name);

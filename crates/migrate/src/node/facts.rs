@@ -4,9 +4,8 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use serde_json::Value;
-use tokio::process::Command;
 
-use super::{Daemons, blocking, files};
+use super::{Daemons, blocking, files, firewall};
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::objects::{Volume, items, text};
@@ -75,7 +74,8 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
                 )
             })
             .collect(),
-        restrictions: restrictions(&info, &settings).await,
+        restrictions: restrictions(&info, &settings),
+        chains: firewall::refusing_chains().await,
         settings: settings
             .as_object()
             .into_iter()
@@ -121,7 +121,7 @@ async fn volumes(node: &Daemons<'_>) -> Result<Vec<Volume>> {
     Ok(serde_json::from_value(items(&answer["Volumes"]).into())?)
 }
 
-async fn restrictions(info: &Value, settings: &Value) -> Vec<String> {
+fn restrictions(info: &Value, settings: &Value) -> Vec<String> {
     let has = |option: &str| {
         items(&info["SecurityOptions"])
             .iter()
@@ -141,25 +141,9 @@ async fn restrictions(info: &Value, settings: &Value) -> Vec<String> {
             "authorization-plugins",
             !items(&info["Plugins"]["Authorization"]).is_empty(),
         ),
-        (
-            "DOCKER-USER",
-            has_user_rules("iptables").await || has_user_rules("ip6tables").await,
-        ),
     ];
     all.into_iter()
         .filter(|it| it.1)
         .map(|it| it.0.to_owned())
         .collect()
-}
-
-/// Whether the chain for operators' rules may drop packets. Without the program or the chain there are none.
-async fn has_user_rules(program: &str) -> bool {
-    let rules = Command::new(program)
-        .args(["-w", "5", "-S", "DOCKER-USER"])
-        .output()
-        .await;
-    let may_drop = |rule: &str| {
-        rule.starts_with("-A") && !rule.ends_with("-j RETURN") && !rule.ends_with("-j ACCEPT")
-    };
-    rules.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).lines().any(may_drop))
 }

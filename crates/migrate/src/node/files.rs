@@ -108,6 +108,13 @@ pub(super) fn reveal(data: &Path) -> io::Result<()> {
     rename_once(&unused(data), data)
 }
 
+pub(super) fn outdate(data: &Path) -> io::Result<()> {
+    if unused(data).try_exists()? {
+        set_aside(&unused(data))?;
+    }
+    Ok(())
+}
+
 pub(super) fn unused(data: &Path) -> PathBuf {
     data.with_extension("unused")
 }
@@ -227,5 +234,14 @@ mod tests {
             give(Some(&former), &netd, &dockerd).unwrap();
             assert_eq!(content(&dockerd), "data");
         }
+    }
+
+    #[test]
+    fn an_empty_volume_replaces_an_outdated_copy() {
+        let [(_a, dockerd), (_b, netd)] = [Some("stale"), None].map(|it| volume("/tmp", it));
+        hide(&dockerd).and_then(|()| outdate(&dockerd)).unwrap();
+        give(None, &netd, &dockerd).unwrap();
+        assert_eq!(fs::read_dir(&dockerd).unwrap().count(), 0);
+        assert_eq!(content(&dockerd.with_extension("old-1")), "stale");
     }
 }

@@ -110,10 +110,18 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
     let (node, facts) = (&machine.node.name, &machine.facts);
     for name in &facts.restrictions {
         match &**name {
-            "userns-remap" => drop(remarks.blockers.insert(format!("{node}: dockerd shifts the owners of files, and netd has no user namespaces"))),
-            "DOCKER-USER" => remarks.object(options, name, format!("{node}: rules in the chain DOCKER-USER do not hold for netd's ports: give services the label netd.ports.from")),
-            _ => remarks.object(options, name, format!("{node}: the restriction {name} of dockerd does not hold in netd")),
+            "userns-remap" => drop(remarks.blockers.insert(format!(
+                "{node}: dockerd shifts the owners of files, and netd has no user namespaces"
+            ))),
+            _ => remarks.object(
+                options,
+                name,
+                format!("{node}: the restriction {name} of dockerd does not hold in netd"),
+            ),
         }
+    }
+    if !facts.chains.is_empty() && groups.iter().any(|it| it.phase == Phase::Swarm) {
+        remarks.object(options, "chains", format!("{node}: the firewall refuses packets in {}, and no rule holds for netd's published ports: give services the label netd.ports.from", list(&facts.chains)));
     }
     if !facts.settings.is_empty() {
         remarks.notes.insert(format!(

@@ -135,8 +135,7 @@ impl Check<'_> {
             .containers()
             .filter(|(_, it)| it.service() == Some(id));
         spec::is_global(spec)
-            && ["none", "on-failure"]
-                .contains(&text(&spec["TaskTemplate"]["RestartPolicy"]["Condition"]))
+            && spec::may_finish(spec)
             && (self.member.running == 0
                 || past.any(|(machine, _)| {
                     self.survey
@@ -164,6 +163,25 @@ impl Check<'_> {
                     && json!(machine.node.engine_labels.get(label)) != *value
                 {
                     self.block(format!("it is placed by the engine label {label}: add that to the setting `label` of {name}"));
+                }
+            }
+        }
+        let reserved =
+            items(&spec["TaskTemplate"]["Resources"]["Reservations"]["GenericResources"]);
+        for kind in reserved
+            .iter()
+            .map(|it| text(&it["DiscreteResourceSpec"]["Kind"]))
+        {
+            for node in survey.tasks(&self.service.id).map(|it| &it.0.node) {
+                if node
+                    .generic_resources
+                    .iter()
+                    .all(|it| it.split('=').next() != Some(kind))
+                {
+                    self.block(format!(
+                        "it reserves {kind}: add that to the setting `generic_resources` of {}",
+                        node.name
+                    ));
                 }
             }
         }
