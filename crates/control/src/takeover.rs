@@ -1,6 +1,6 @@
 //! The journal of `netctl migrate`, as far as its labels show it.
 
-use model::spec::{IN_SWARM_LABEL, JOURNAL_LABEL, SwarmClaim};
+use model::spec::{BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, SwarmClaim};
 
 use crate::object::Config;
 use crate::state::State;
@@ -25,5 +25,12 @@ impl State {
             .into_iter()
             .flat_map(|it| SwarmClaim::read_all(it))
             .collect()
+    }
+
+    /// Whether a return to the swarm would need this volume.
+    #[must_use]
+    pub fn is_borrowed(&self, volume: &str) -> bool {
+        let label = self.takeover_journal().and_then(|it| it.spec.labels.get(BORROWED_LABEL));
+        label.is_some_and(|all| all.split(',').any(|it| it == volume))
     }
 }

@@ -14,6 +14,7 @@ use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::service_of_task;
 use crate::plan::{Remarks, groups, select};
+use crate::room::start_order;
 use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;
@@ -36,7 +37,12 @@ impl Migration {
                 self.check_half_moved(&survey, group).await?;
                 self.check_orphans(&journal, group).await?;
             }
-            for group in &mut selected {
+            let all = selected.clone();
+            for (index, group) in selected.iter_mut().enumerate() {
+                if index > 0 && group.phase != Phase::Swarm {
+                    // Earlier groups have taken time, and room.
+                    self.check_return(&self.survey().await?, group, &all).await?;
+                }
                 if journal.awaited.keys().any(|it| group.has(it)) {
                     self.await_tasks(Side::Swarm(survey.manager()), group)
                         .await?;
@@ -246,13 +252,16 @@ impl Migration {
 
     async fn resume_specs(&self, survey: &Survey, group: &Group) -> Result<()> {
         let swarm = Side::Swarm(survey.manager());
-        for service in self.services(swarm, group).await? {
+        let mut services = self.services(swarm, group).await?;
+        services.sort_by_cached_key(|it| start_order(survey, &group.services[it.name()]));
+        for service in services {
             let member = &group.services[service.name()];
             if spec::is_parked(&service.spec)
                 || !member.volumes.is_empty() && !spec::is_job(&service.spec)
             {
                 self.update(swarm, &service.id, |it| spec::resume(it, survey, member))
                     .await?;
+                self.await_nodes(swarm, &service, member).await?;
             }
 
             let occasion = if spec::is_job(&service.spec) {

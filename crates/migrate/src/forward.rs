@@ -18,7 +18,8 @@ use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::items;
-use crate::plan::{groups, removed, select};
+use crate::plan::{Remarks, groups, removed, select};
+use crate::room::start_order;
 use crate::session::Migration;
 use crate::spec;
 use crate::step::{Secrets, Step};
@@ -125,6 +126,12 @@ impl Migration {
                         group.name()
                     )));
                 }
+                if group.stops_first {
+                    // An earlier group may have taken it.
+                    let mut remarks = Remarks::default();
+                    self.check_room(Side::Netd, &now, group, &mut remarks).await?;
+                    refuse(remarks.blockers.into_iter().collect())?;
+                }
                 journal.enter(&self.netd, group, Phase::Switching).await?;
                 self.switch(journal, &now, group).await
             };
@@ -157,7 +164,9 @@ impl Migration {
 
     async fn create(&self, survey: &Survey, secrets: &Secrets, group: &mut Group) -> Result<()> {
         (self.report)(format!("{}: creating the services in netd", group.name()));
-        for (name, member) in &mut group.services {
+        let mut members = Vec::from_iter(&mut group.services);
+        members.sort_by_cached_key(|it| start_order(survey, it.1));
+        for (name, member) in members {
             let Some(service) = survey.service(&member.id) else {
                 continue;
             };
@@ -280,8 +289,7 @@ impl Migration {
         }
         (self.report)(format!("{}: starting netd's tasks", group.name()));
         let mut parked = Vec::from_iter(services.iter().filter(|it| spec::is_parked(&it.spec)));
-        // The others tend to need those with data.
-        parked.sort_by_key(|it| group.services[it.name()].volumes.is_empty());
+        parked.sort_by_cached_key(|it| start_order(survey, &group.services[it.name()]));
         for own in parked {
             let member = &group.services[own.name()];
             let service = survey
@@ -291,6 +299,7 @@ impl Migration {
                 *it = spec::translate(service, survey, member)
             })
             .await?;
+            self.await_nodes(Side::Netd, own, member).await?;
         }
         self.note_specs(group).await?;
         journal.enter(&self.netd, group, Phase::Switching).await?;

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use api::Client;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use model::spec::{IN_SWARM_LABEL, JOURNAL_LABEL, SwarmClaim};
+use model::spec::{BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, SwarmClaim};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -211,7 +211,12 @@ impl Journal {
             .cloned()
             .chain(renamed)
             .map(|it| it.to_string());
-        let labels = json!({JOURNAL_LABEL: is_open.to_string(), IN_SWARM_LABEL: Vec::from_iter(BTreeSet::from_iter(in_swarm)).join(",")});
+        let borrowed = self.groups.iter().filter(|_| is_open).flat_map(Group::volumes);
+        let labels = json!({
+            JOURNAL_LABEL: is_open.to_string(),
+            IN_SWARM_LABEL: Vec::from_iter(BTreeSet::from_iter(in_swarm)).join(","),
+            BORROWED_LABEL: Vec::from_iter(BTreeSet::from_iter(borrowed.map(|it| &*it.name))).join(","),
+        });
         let spec = json!({"Name": format!("{PREFIX}{}", self.number + 1), "Labels": labels, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
         Call::post("/configs/create", spec)
             .to::<Value>(netd)

@@ -27,6 +27,7 @@ mod node;
 mod objects;
 mod plan;
 mod prepare;
+mod room;
 mod session;
 mod spec;
 mod step;

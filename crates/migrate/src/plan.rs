@@ -18,6 +18,7 @@ use crate::session::{Migration, Options};
 use crate::spec;
 use crate::step::Step;
 use crate::survey::{Machine, Survey};
+use crate::switch::Side;
 
 pub(crate) const NO_JOURNAL: &str = "an earlier move has parked it, and the journal is gone: see with `netctl volume ls` whether netd has its data before you remove it anywhere";
 
@@ -396,6 +397,7 @@ impl Migration {
             }
             if group.phase == Phase::Swarm {
                 plan.remarks.blockers.extend(split_volumes(group, survey));
+                self.check_room(Side::Netd, survey, group, &mut plan.remarks).await?;
             }
             plan.remarks
                 .notes

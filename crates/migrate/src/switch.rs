@@ -35,7 +35,7 @@ pub(crate) enum Side<'a> {
 }
 
 impl Migration {
-    async fn call<T: DeserializeOwned>(&self, side: Side<'_>, call: Call) -> Result<T> {
+    pub(crate) async fn call<T: DeserializeOwned>(&self, side: Side<'_>, call: Call) -> Result<T> {
         match side {
             Side::Netd => call.to(&self.netd).await,
             Side::Swarm(manager) => self.dockerd(manager, call).await,

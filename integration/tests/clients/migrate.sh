@@ -135,6 +135,7 @@ migrate move db --ignore unnamed >&2
 prints '1 1' sorted inside db cat /data/file /data/unnamed/file
 inside db sh -c 'echo 2 | tee /data/file /data/unnamed/file' >/dev/null
 refuses 'cannot leave (db)' docker node update --availability drain n2
+refuses 'db would have no node' docker node update --label-rm disk n2
 netctl node update --label-add disk=fast n1 >/dev/null
 refuses 'label disk, which differs on n1' migrate back db
 netctl node update --label-rm disk n1 >/dev/null
@@ -190,6 +191,25 @@ last=$(running pair '{{.Node}}')
 eventually migrate back pair --ignore pair
 prints "?node.id==$(swarm node inspect -f '{{.ID}}' "$last")?" swarm service inspect -f '{{.Spec.TaskTemplate.Placement.Constraints}}' pair
 swarm service rm pair >/dev/null
+
+# A task with data keeps its room, and its volume outlives a prune.
+most=$(($(swarm info -f '{{.MemTotal}}') * 3 / 5))
+large() { start "$1" --label com.docker.stack.namespace=large --reserve-memory "$most" "${@:2}" web:1; }
+large store --constraint node.hostname==n1 --mount src=store,dst=/data
+eventually in_swarm n1 store touch /data/file
+large app
+eventually in_swarm n2 app true
+create rival --reserve-memory "$most" --constraint node.hostname==n1 --stop-signal KILL web:1
+runs rival 1
+refuses 'netd has no room for the reservations of store on n1' migrate move large
+netctl service rm rival >&2
+eventually migrate move large
+netctl service rm store >&2
+eventually prints '' docker ps -aq -f name=store
+DOCKER_API_VERSION=1.41 docker volume prune -f >&2
+migrate back large --ignore store >&2
+in_swarm n1 store ls /data/file >&2
+swarm service rm store app >/dev/null
 
 # A host port ties a task to its node only for the switch.
 swarm network create -d overlay --attachable near >/dev/null

@@ -149,6 +149,10 @@ pub fn update_node(
         }
         super::volume::forget_failures(draft, id);
     }
+    let next = Node { role: spec.role, spec: spec.clone(), ..Node::clone(&node) };
+    if let Some((service, pin)) = crate::volumes::directories::stranded_by(draft, &next).filter(|_| node.is_present()) {
+        return Err(super::VolumeRefusal::Stranded { service, pin }.into());
+    }
     draft.change(id, |node: &mut Node| node.spec = spec);
     Ok(())
 }

@@ -52,6 +52,7 @@ impl Migration {
         let mut remarks = Remarks::default();
         if group.phase == Phase::Switching && group.has_taken {
             self.check_clients(survey, group, &mut remarks).await?;
+            self.check_room(Side::Swarm(survey.manager()), survey, group, &mut remarks).await?;
             for member in group.services.values() {
                 self.check_start(survey, member, &mut remarks).await?;
             }
@@ -62,7 +63,7 @@ impl Migration {
     /// The volumes of a service that has been removed from both clusters do not return.
     pub(super) async fn check_orphans(&self, journal: &Journal, group: &Group) -> Result<()> {
         let (own, mut remarks) = (self.netd.cluster_volumes().await?, Remarks::default());
-        let recorded = journal.groups.iter().filter(|it| it.stacks == group.stacks);
+        let recorded = journal.groups.iter().filter(|it| group.services.values().any(|own| it.has(&own.id)));
         for name in recorded.flat_map(Group::volumes).map(|it| &it.name) {
             if group.volumes().iter().all(|it| it.name != *name)
                 && own.iter().any(|it| it.name == *name)
@@ -346,7 +347,7 @@ impl Migration {
             {
                 Some(paths)
             } else {
-                lack_of_room(survey, service, (theirs, machine)).filter(|_| member.running > 0)
+                taken_port(survey, service, machine).filter(|_| member.running > 0)
             };
             has_node |= lack.is_none();
             let is_needed = member.nodes.contains(node)
@@ -377,6 +378,7 @@ impl Migration {
     ) -> Result<()> {
         let mut group = before.clone();
         self.find_volumes(survey, &mut group).await?;
+        self.check_room(Side::Swarm(survey.manager()), survey, &group, remarks).await?;
         let all = self.netd.cluster_volumes().await?;
         for (name, member) in &group.services {
             for volume in member.volumes.iter().filter(|it| it.had_files) {
@@ -440,12 +442,8 @@ fn unrecorded(survey: &Survey, group: &Group) -> impl Iterator<Item = String> {
     })
 }
 
-/// The reason why the swarm's other tasks leave no room for one of a service on a node.
-fn lack_of_room(
-    survey: &Survey,
-    service: &Object,
-    (node, machine): (&Object, &Machine),
-) -> Option<String> {
+/// An obstacle if another task of the swarm has a host port of a service on a node.
+fn taken_port(survey: &Survey, service: &Object, machine: &Machine) -> Option<String> {
     let tasks = machine.facts.containers.iter().filter(|it| it.runs());
     let others = Vec::from_iter(
         tasks
@@ -456,18 +454,6 @@ fn lack_of_room(
         spec::host_ports(&other.spec)
             .any(|port| spec::host_ports(&service.spec).any(|it| it == port))
     };
-    if let Some(rival) = others.iter().find(has_port) {
-        return Some(format!("{} has its port", rival.name()));
-    }
-    let is_short = |kind: &&str| {
-        let reserved = |it: &Object| {
-            it.spec["TaskTemplate"]["Resources"]["Reservations"][kind]
-                .as_u64()
-                .unwrap_or(0)
-        };
-        let needed = others.iter().copied().chain([service]).map(reserved).sum();
-        reserved(service) > 0 && node.description["Resources"][kind].as_u64() < Some(needed)
-    };
-    let kind = ["NanoCPUs", "MemoryBytes"].into_iter().find(is_short)?;
-    Some(format!("other tasks have reserved its {kind}"))
+    let rival = others.iter().find(has_port)?;
+    Some(format!("{} has its port", rival.name()))
 }

@@ -186,10 +186,14 @@ fn claim(state: &State, users: &VolumeUsers<'_>, name: &str) -> VolumeOwner {
     if services.is_empty() && state.named::<Volume>(name).is_some_and(|it| it.is_restored) {
         services.push(crate::volume::UNKNOWN.to_owned());
     }
-    ownership(state, services, name).unwrap_or_else(|_| VolumeOwner {
+    let mut claim = ownership(state, services, name).unwrap_or_else(|_| VolumeOwner {
         services: [users.naming(name), in_reserve_for(state, name)].concat(),
         ..VolumeOwner::default()
-    })
+    });
+    if claim.services.is_empty() && state.is_borrowed(name) {
+        claim.services.push("(takeover)".to_owned());
+    }
+    claim
 }
 
 /// The services that may need the copy which a move has left behind: only a task that runs shows that the owner has the files.
