@@ -35,13 +35,14 @@ impl Migration {
             for group in &selected {
                 self.check_return(&survey, group, &selected).await?;
                 self.check_half_moved(&survey, group).await?;
-                self.check_orphans(&journal, group).await?;
             }
+            self.check_orphans(&journal, &survey, stacks).await?;
             let all = selected.clone();
             for (index, group) in selected.iter_mut().enumerate() {
                 if index > 0 && group.phase != Phase::Swarm {
                     // Earlier groups have taken time, and room.
-                    self.check_return(&self.survey().await?, group, &all).await?;
+                    self.check_return(&self.survey().await?, group, &all)
+                        .await?;
                 }
                 if journal.awaited.keys().any(|it| group.has(it)) {
                     self.await_tasks(Side::Swarm(survey.manager()), group)

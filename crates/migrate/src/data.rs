@@ -115,6 +115,28 @@ pub(crate) fn other_copies<'a>(
     })
 }
 
+/// An obstacle for each running container of dockerd that has a volume of a group, and is none of its tasks.
+pub(crate) fn foreign_users(group: &Group, survey: &Survey) -> Vec<String> {
+    let volumes = group.volumes();
+    let others = survey
+        .containers()
+        .filter(|(_, it)| it.runs() && !it.service().is_some_and(|id| group.has(id)));
+    let obstacles = others.filter_map(|(machine, container)| {
+        let node = &machine.node.name;
+        let shared = container.volumes().find(|mount| {
+            volumes
+                .iter()
+                .any(|it| it.node == *node && it.source == mount.name)
+        })?;
+        Some(format!(
+            "container {} on {node} uses volume {}: stop it",
+            container.name(),
+            shared.name
+        ))
+    });
+    obstacles.collect()
+}
+
 pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
     let (spec, tasks) = (&service.spec, Vec::from_iter(survey.tasks(&service.id)));
     let member = Member {

@@ -8,12 +8,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use api::NodeApi as _;
 use futures_util::future::try_join_all;
 use model::spec::unnamed_volume;
 use model::steering::Handover;
 use serde_json::Value;
 
-use crate::data::{locate, other_copies};
+use crate::data::{foreign_users, locate, other_copies};
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
@@ -42,7 +43,10 @@ impl Migration {
             for mut group in selected.into_iter().filter(|it| it.phase != Phase::Swarm) {
                 if group.phase == Phase::Moved {
                     self.park_again(&survey, &group).await?;
-                } else if group.phase == Phase::Switching && is_current(&group, &survey) {
+                } else if group.phase == Phase::Switching
+                    && is_current(&group, &survey)
+                    && !has_newcomer(&group, &survey, &journal)
+                {
                     let switched = self.switch(&mut journal, &survey, &mut group).await;
                     if let Err(error) = &switched {
                         (self.report)(format!("{}: {error}", group.name()));
@@ -78,6 +82,30 @@ impl Migration {
 
     async fn park_again(&self, survey: &Survey, group: &Group) -> Result<()> {
         refuse(removed(group, survey).map(|it| it.1).collect())?;
+        let mut remarks = Remarks::default();
+        for own in self
+            .netd
+            .services()
+            .await?
+            .iter()
+            .filter(|it| it.running == 0)
+        {
+            if group
+                .services
+                .get(&own.name)
+                .is_some_and(|it| survey.healthy.contains(&it.id))
+            {
+                remarks.object(
+                    &self.options,
+                    &own.name,
+                    format!(
+                        "only the swarm runs {} now, and this would stop it: start it in netd",
+                        own.name
+                    ),
+                );
+            }
+        }
+        refuse(remarks.blockers.into_iter().collect())?;
         self.park_for_good(survey, group).await?;
         (self.report)(format!("{}: has moved before", group.name()));
         Ok(())
@@ -127,9 +155,11 @@ impl Migration {
                     )));
                 }
                 if group.stops_first {
-                    // An earlier group may have taken it.
+                    // Earlier groups have taken time, and room.
                     let mut remarks = Remarks::default();
-                    self.check_room(Side::Netd, &now, group, &mut remarks).await?;
+                    remarks.blockers.extend(foreign_users(group, &now));
+                    self.check_room(Side::Netd, &now, group, &mut remarks)
+                        .await?;
                     refuse(remarks.blockers.into_iter().collect())?;
                 }
                 journal.enter(&self.netd, group, Phase::Switching).await?;
@@ -367,4 +397,15 @@ fn neighbours(group: &Group, survey: &Survey) -> BTreeSet<String> {
     let all = groups(survey, &Journal::default()).into_iter();
     let linked = all.filter(|it| it.services.values().any(|it| group.has(&it.id)));
     linked.flat_map(|it| it.services.into_keys()).collect()
+}
+
+/// Whether the swarm has got a service that belongs with a half-moved group.
+fn has_newcomer(group: &Group, survey: &Survey, journal: &Journal) -> bool {
+    let is_known = |name: &String| {
+        journal
+            .groups
+            .iter()
+            .any(|it| it.services.contains_key(name))
+    };
+    !neighbours(group, survey).iter().all(is_known)
 }

@@ -211,7 +211,11 @@ impl Journal {
             .cloned()
             .chain(renamed)
             .map(|it| it.to_string());
-        let borrowed = self.groups.iter().filter(|_| is_open).flat_map(Group::volumes);
+        let borrowed = self
+            .groups
+            .iter()
+            .filter(|_| is_open)
+            .flat_map(Group::volumes);
         let labels = json!({
             JOURNAL_LABEL: is_open.to_string(),
             IN_SWARM_LABEL: Vec::from_iter(BTreeSet::from_iter(in_swarm)).join(","),

@@ -9,7 +9,7 @@ use api::NodeApi as _;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::data::{locate, needed_paths, stray_volumes};
+use crate::data::{foreign_users, locate, needed_paths, stray_volumes};
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
@@ -397,7 +397,9 @@ impl Migration {
             }
             if group.phase == Phase::Swarm {
                 plan.remarks.blockers.extend(split_volumes(group, survey));
-                self.check_room(Side::Netd, survey, group, &mut plan.remarks).await?;
+                plan.remarks.blockers.extend(foreign_users(group, survey));
+                self.check_room(Side::Netd, survey, group, &mut plan.remarks)
+                    .await?;
             }
             plan.remarks
                 .notes

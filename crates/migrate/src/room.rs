@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::NodeApi as _;
+use api::cluster::Availability;
 use serde_json::Value;
 
 use crate::engine::Call;
@@ -33,7 +34,10 @@ fn less(free: [i64; 2], service: &Object) -> [i64; 2] {
 }
 
 fn fits(free: [i64; 2], service: &Object) -> bool {
-    reserved(service).into_iter().zip(free).all(|(needed, free)| needed <= free.max(0))
+    reserved(service)
+        .into_iter()
+        .zip(free)
+        .all(|(needed, free)| needed <= free.max(0))
 }
 
 /// The names of the nodes on which the tasks of a service can run.
@@ -46,7 +50,9 @@ fn nodes<'a>(survey: &'a Survey, service: &Object, member: &Member) -> Vec<&'a s
         }
     };
     let allowed = survey.members().filter(|(node, machine)| {
-        node.spec["Availability"] != "drain" && spec::allows(&service.spec, node) && has_data(&machine.node.name)
+        node.spec["Availability"] != "drain"
+            && spec::allows(&service.spec, node)
+            && has_data(&machine.node.name)
     });
     allowed.map(|it| &*it.1.node.name).collect()
 }
@@ -54,26 +60,53 @@ fn nodes<'a>(survey: &'a Survey, service: &Object, member: &Member) -> Vec<&'a s
 /// The key by which the services of a group start: the least choice of nodes first, then those with data, then the large ones.
 pub(crate) fn start_order(survey: &Survey, member: &Member) -> Option<(usize, bool, [i64; 2])> {
     let service = survey.service(&member.id)?;
-    let choice = if spec::is_global(&service.spec) { 1 } else { nodes(survey, service, member).len() };
+    let choice = if spec::is_global(&service.spec) {
+        1
+    } else {
+        nodes(survey, service, member).len()
+    };
     Some((choice, member.volumes.is_empty(), less([0; 2], service)))
 }
 
 /// Places a group beside `others`, the nodes and services of running tasks. Returns each service that does not fit, and its nodes.
-fn unplaced<'a>(survey: &'a Survey, group: &Group, others: &[(&str, &Object)]) -> Vec<(&'a str, String)> {
+fn unplaced<'a>(
+    side: Side<'_>,
+    survey: &'a Survey,
+    group: &Group,
+    others: &[(&str, &Object)],
+) -> Vec<(&'a str, String)> {
     let mut free = BTreeMap::from_iter(survey.members().map(|(node, machine)| {
         let name = &*machine.node.name;
-        let here = others.iter().filter(|it| it.0 == name && !group.services.contains_key(it.1.name()));
-        (name, here.map(|it| it.1).fold(amounts(&node.description["Resources"]), less))
+        let here = others
+            .iter()
+            .filter(|it| it.0 == name && !group.services.contains_key(it.1.name()));
+        let is_active = match side {
+            Side::Netd => machine.node.spec.availability == Availability::Active,
+            Side::Swarm(_) => node.spec["Availability"] == "active",
+        };
+        let all = if is_active {
+            amounts(&node.description["Resources"])
+        } else {
+            [0; 2]
+        };
+        (name, here.map(|it| it.1).fold(all, less))
     }));
     let mut members = Vec::from_iter(group.services.values());
     members.sort_by_cached_key(|it| start_order(survey, it));
     let place = |member: &Member| {
         let service = survey.service(&member.id)?;
-        let mut tasks = BTreeMap::from_iter(nodes(survey, service, member).into_iter().map(|it| (it, 0)));
+        let mut tasks =
+            BTreeMap::from_iter(nodes(survey, service, member).into_iter().map(|it| (it, 0)));
         let is_global = spec::is_global(&service.spec);
-        let count = if is_global || tasks.is_empty() { member.running.min(tasks.len()) } else { member.running };
+        let count = if is_global || tasks.is_empty() {
+            member.running.min(tasks.len())
+        } else {
+            member.running
+        };
         for _ in 0..count {
-            let open = tasks.iter_mut().filter(|(node, own)| fits(free[*node], service) && !(is_global && **own > 0));
+            let open = tasks
+                .iter_mut()
+                .filter(|(node, own)| fits(free[*node], service) && !(is_global && **own > 0));
             let Some((node, own)) = open.min_by_key(|it| *it.1) else {
                 return Some((service.name(), list(tasks.keys())));
             };
@@ -87,39 +120,68 @@ fn unplaced<'a>(survey: &'a Survey, group: &Group, others: &[(&str, &Object)]) -
 
 impl Migration {
     /// Adds an obstacle for each service of a group for which a cluster has no room.
-    pub(crate) async fn check_room(&self, side: Side<'_>, survey: &Survey, group: &Group, remarks: &mut Remarks) -> Result<()> {
-        if !survey.services.iter().any(|it| group.has(&it.id) && reserved(it) != [0; 2]) {
+    pub(crate) async fn check_room(
+        &self,
+        side: Side<'_>,
+        survey: &Survey,
+        group: &Group,
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        if !survey
+            .services
+            .iter()
+            .any(|it| group.has(&it.id) && reserved(it) != [0; 2])
+        {
             return Ok(());
         }
         let tasks = self.netd.tasks().await?;
         let (cluster, others) = match side {
             Side::Netd => {
                 let live = tasks.iter().filter(|it| it.desired_state == "running");
-                ("netd", Vec::from_iter(live.filter_map(|it| Some((&*it.node, survey.own(&it.service)?)))))
+                (
+                    "netd",
+                    Vec::from_iter(
+                        live.filter_map(|it| Some((&*it.node, survey.own(&it.service)?))),
+                    ),
+                )
             }
             Side::Swarm(_) => {
                 let live = survey.containers().filter(|it| it.1.runs());
-                ("the swarm", Vec::from_iter(live.filter_map(|(machine, it)| Some((&*machine.node.name, survey.service(it.service()?)?)))))
+                (
+                    "the swarm",
+                    Vec::from_iter(live.filter_map(|(machine, it)| {
+                        Some((&*machine.node.name, survey.service(it.service()?)?))
+                    })),
+                )
             }
         };
-        for (name, nodes) in unplaced(survey, group, &others) {
-            remarks.object(&self.options, "room", format!("{cluster} has no room for the reservations of {name} on {nodes}: give its other services there a constraint"));
+        for (name, nodes) in unplaced(side, survey, group, &others) {
+            remarks.object(&self.options, "room", format!("{cluster} has no room for the reservations of {name} on {nodes}: make them active, or give its other services there a constraint"));
         }
         Ok(())
     }
 
     /// Waits until the tasks of a service that reserves have their nodes, so that the next one cannot take their room.
-    pub(crate) async fn await_nodes(&self, side: Side<'_>, service: &Object, member: &Member) -> Result<()> {
+    pub(crate) async fn await_nodes(
+        &self,
+        side: Side<'_>,
+        service: &Object,
+        member: &Member,
+    ) -> Result<()> {
         if reserved(service) == [0; 2] {
             return Ok(());
         }
         let unplaced = async || {
             let tasks: Vec<Value> = self.call(side, Call::get("/tasks")).await?;
             let placed = tasks.iter().filter(|it| {
-                it["ServiceID"] == service.id && it["DesiredState"] != "shutdown" && it["DesiredState"] != "remove"
+                it["ServiceID"] == service.id
+                    && it["DesiredState"] != "shutdown"
+                    && it["DesiredState"] != "remove"
                     && !["new", "pending"].contains(&text(&it["Status"]["State"]))
             });
-            Ok(Vec::from_iter((placed.count() < member.running).then(|| service.name().to_owned())))
+            Ok(Vec::from_iter(
+                (placed.count() < member.running).then(|| service.name().to_owned()),
+            ))
         };
         match self.with_timeout(PLACEMENT_TIMEOUT).until(unplaced).await {
             Err(Error::Timeout(_)) => Ok(()),

@@ -85,6 +85,8 @@ pub(crate) struct Facts {
     pub(crate) chains: BTreeSet<String>,
     /// Of netd's state directory.
     pub(crate) free_bytes: u64,
+    /// Of dockerd's volumes, if they are on another file system.
+    pub(crate) separate_free_bytes: Option<u64>,
 }
 
 /// The objects of a dockerd that must get no twin in netd.

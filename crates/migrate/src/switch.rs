@@ -251,9 +251,18 @@ impl Migration {
         )
         .await?;
         let running = async |machine: &Machine| {
-            let all: Vec<Container> = self
+            let is_involved = machine
+                .facts
+                .containers
+                .iter()
+                .any(|it| it.service().is_some_and(|id| group.has(id)));
+            let all: Vec<Container> = match self
                 .dockerd(&machine.node, Call::get("/containers/json"))
-                .await?;
+                .await
+            {
+                Err(_) if !is_involved => Vec::new(),
+                answer => answer?,
+            };
             let own = all
                 .iter()
                 .filter(|it| it.service().is_some_and(|id| group.has(id)));

@@ -95,6 +95,8 @@ refuses 'web has changed in netd' migrate back web
 swarm node update --availability drain n1 >/dev/null
 refuses 'cannot start web on n1' migrate back web --ignore web
 swarm node update --availability active n1 >/dev/null
+netctl service update --publish-add published=8080,target=8080,mode=host,rate=1000/s web >&2
+refuses 'of the ports of web' migrate back web --ignore web
 netctl block add 203.0.113.9 >/dev/null
 update web --label-add netd.rate=1000/s
 netctl address create "${NODE%.*}.50" >&2
@@ -135,6 +137,7 @@ migrate move db --ignore unnamed >&2
 prints '1 1' sorted inside db cat /data/file /data/unnamed/file
 inside db sh -c 'echo 2 | tee /data/file /data/unnamed/file' >/dev/null
 refuses 'cannot leave (db)' docker node update --availability drain n2
+refuses 'db would have no node' update db --constraint-add node.role==manager
 refuses 'db would have no node' docker node update --label-rm disk n2
 netctl node update --label-add disk=fast n1 >/dev/null
 refuses 'label disk, which differs on n1' migrate back db
@@ -174,12 +177,19 @@ refuses 'device, which n1 lacks' migrate move disk
 mv renamed device
 eventually migrate move disk
 prints "$PWD/device" on n2 volume inspect -f '{{.Options.device}}' disk
+swarm run -d --name backup --network none --stop-signal KILL -v disk:/data web:1 >&2
+refuses 'backup on n1 uses volume disk' migrate back disk
+swarm rm -f backup >&2
 migrate back disk >&2
 migrate move disk >&2
 netctl service scale disk=0 >&2
 eventually netctl volume rm disk
 netctl volume import disk -i web.tar >&2
 refuses 'has other options' migrate back disk --ignore disk
+netctl service rm disk >&2
+swarm service rm disk >&2
+start disk --replicas 0 web:1
+refuses 'volume disk has no service any more' migrate back disk
 
 # Of two copies, the swarm gets that of the last task.
 start pair --replicas 2 --replicas-max-per-node 1 --mount src=pair,dst=/data web:1

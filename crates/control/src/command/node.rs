@@ -6,7 +6,8 @@ use model::spec::{NodeSpec, Role};
 use super::{CommandError, check_version, revoke_keys};
 use crate::draft::Draft;
 use crate::object::{
-    Kind, Manager, Node, NodeState, NodeVolumes, Reachability, Task, TaskState, TaskStatus, Volume,
+    Kind, Manager, Node, NodeState, NodeVolumes, Reachability, Service, Task, TaskState,
+    TaskStatus, Volume,
 };
 use crate::state::Refusal;
 
@@ -149,9 +150,16 @@ pub fn update_node(
         }
         super::volume::forget_failures(draft, id);
     }
-    let next = Node { role: spec.role, spec: spec.clone(), ..Node::clone(&node) };
-    if let Some((service, pin)) = crate::volumes::directories::stranded_by(draft, &next).filter(|_| node.is_present()) {
-        return Err(super::VolumeRefusal::Stranded { service, pin }.into());
+    let next = Node {
+        role: spec.role,
+        spec: spec.clone(),
+        ..Node::clone(&node)
+    };
+    let services = draft
+        .tasks_on(id)
+        .filter_map(|it| draft.get::<Service>(it.service));
+    for service in services {
+        super::takeover::check_pins(draft, &service.spec, Some(&next))?;
     }
     draft.change(id, |node: &mut Node| node.spec = spec);
     Ok(())

@@ -293,6 +293,7 @@ fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> 
     addresses::check(draft, id, spec)?;
     check_ports(draft, id, spec)?;
     super::takeover::check_claims(draft, spec)?;
+    super::takeover::check_pins(draft, spec, None)?;
     clients::check(draft, id, spec)?;
     let health = spec.task.process.health.as_ref();
     if health.is_some_and(|it| it.test.is_empty()) {

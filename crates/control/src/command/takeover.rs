@@ -1,10 +1,11 @@
 //! Guards of a takeover, by the labels of its journal. That is the newest config with [`JOURNAL_LABEL`].
 
 use model::Id;
-use model::spec::{JOURNAL_LABEL, MOVED_LABEL, ServiceSpec, SwarmClaim};
+use model::spec::{Availability, JOURNAL_LABEL, MOVED_LABEL, ServiceSpec, SwarmClaim};
 
-use super::CommandError;
-use crate::object::{Network, Service};
+use super::{CommandError, VolumeRefusal};
+use crate::object::{Network, Node, Service, TaskState};
+use crate::scheduler::meets;
 use crate::state::State;
 use crate::volumes::claim::{mounts, named_mounts};
 use crate::volumes::usage::may_name;
@@ -56,6 +57,48 @@ pub fn check_swarm_claims(
         Some(SwarmClaim::Node(id)) => Err(CommandError::SwarmNode(id.clone())),
         Some(other) => Err(CommandError::InSwarm(other.to_string())),
     }
+}
+
+/// Refuses a new `spec`, or a `changed` node, that leaves a running service no node within the constraints of its takeover.
+pub(super) fn check_pins(
+    state: &State,
+    spec: &ServiceSpec,
+    changed: Option<&Node>,
+) -> Result<(), CommandError> {
+    let added = spec
+        .labels
+        .get(ServiceSpec::ADDED_CONSTRAINTS)
+        .filter(|_| !is_step(spec) && spec.mode.tasks_at_a_time(1) > 0);
+    let pin = added.into_iter().flat_map(|it| it.split(',')).find(|it| {
+        it.parse()
+            .is_ok_and(|it| spec.task.placement.constraints.contains(&it))
+    });
+    let Some((pin, now)) = pin.zip(state.named::<Service>(spec.name.as_str())) else {
+        return Ok(());
+    };
+    let has_node = |spec: &ServiceSpec, changed: Option<&Node>| {
+        let mut all = state
+            .all::<Node>()
+            .map(|it| changed.filter(|next| next.id == it.id).unwrap_or(it));
+        all.any(|it| {
+            it.is_present()
+                && it.spec.availability != Availability::Drain
+                && meets(it, &spec.task.placement.constraints)
+        })
+    };
+    if state
+        .tasks_of(now.id)
+        .any(|it| it.status.state == TaskState::Running)
+        && has_node(&now.spec, None)
+        && !has_node(spec, changed)
+    {
+        return Err(VolumeRefusal::Stranded {
+            service: spec.name.to_string(),
+            pin: pin.to_owned(),
+        }
+        .into());
+    }
+    Ok(())
 }
 
 /// Whether a spec is a step of a move, and no release to roll back to.

@@ -127,16 +127,6 @@ pub(crate) fn tied_to(state: &State, node: Id) -> Vec<String> {
     Vec::from_iter(BTreeSet::from_iter(tied.map(|it| it.spec.name.to_string())))
 }
 
-/// A service that a change of its node to `next` would stop, since a takeover keeps it there, and that constraint.
-pub(crate) fn stranded_by(state: &State, next: &Node) -> Option<(String, String)> {
-    tied_to(state, next.id).into_iter().find_map(|name| {
-        let service = state.named::<Service>(&name).filter(|it| is_pinned_by_takeover(it))?;
-        let allows = |node| crate::scheduler::meets(node, &service.spec.task.placement.constraints);
-        let pin = service.spec.pin()?.to_string();
-        (allows(state.get::<Node>(next.id)?) && !allows(next)).then_some((name, pin))
-    })
-}
-
 fn is_pinned_by_takeover(service: &Service) -> bool {
     let added = service
         .spec

@@ -7,12 +7,12 @@ use model::spec::ServiceSpec;
 use model::spec::policy::{FROM, TO};
 use serde_json::Value;
 
-use crate::data::names;
+use crate::data::{foreign_users, names};
 use crate::engine::Call;
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase};
 use crate::objects::{Object, items, list, service_of_task, text};
-use crate::plan::{NO_JOURNAL, Remarks};
+use crate::plan::{NO_JOURNAL, Remarks, groups};
 use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;
@@ -50,9 +50,14 @@ impl Migration {
     /// After an interrupted move, netd may run the only tasks.
     pub(super) async fn check_half_moved(&self, survey: &Survey, group: &Group) -> Result<()> {
         let mut remarks = Remarks::default();
-        if group.phase == Phase::Switching && group.has_taken {
+        if matches!(group.phase, Phase::Switching | Phase::Resuming)
+            && (group.has_taken || !group.stops_first)
+        {
             self.check_clients(survey, group, &mut remarks).await?;
-            self.check_room(Side::Swarm(survey.manager()), survey, group, &mut remarks).await?;
+        }
+        if group.phase == Phase::Switching && group.has_taken {
+            self.check_room(Side::Swarm(survey.manager()), survey, group, &mut remarks)
+                .await?;
             for member in group.services.values() {
                 self.check_start(survey, member, &mut remarks).await?;
             }
@@ -61,13 +66,26 @@ impl Migration {
     }
 
     /// The volumes of a service that has been removed from both clusters do not return.
-    pub(super) async fn check_orphans(&self, journal: &Journal, group: &Group) -> Result<()> {
+    pub(super) async fn check_orphans(
+        &self,
+        journal: &Journal,
+        survey: &Survey,
+        stacks: &[String],
+    ) -> Result<()> {
         let (own, mut remarks) = (self.netd.cluster_volumes().await?, Remarks::default());
-        let recorded = journal.groups.iter().filter(|it| group.services.values().any(|own| it.has(&own.id)));
+        let recorded = journal
+            .groups
+            .iter()
+            .filter(|it| stacks.is_empty() || stacks.iter().any(|name| it.stacks.contains(name)));
+        let live = groups(survey, journal);
+        let returning = BTreeSet::from_iter(
+            live.iter()
+                .filter(|it| it.phase != Phase::Swarm)
+                .flat_map(Group::volumes)
+                .map(|it| &it.name),
+        );
         for name in recorded.flat_map(Group::volumes).map(|it| &it.name) {
-            if group.volumes().iter().all(|it| it.name != *name)
-                && own.iter().any(|it| it.name == *name)
-            {
+            if !returning.contains(name) && own.iter().any(|it| it.name == *name) {
                 remarks.object(&self.options, name, format!("volume {name} has no service any more, and would stay in netd: see `netctl volume export`"));
             }
         }
@@ -156,6 +174,24 @@ impl Migration {
                     &self.options,
                     "restrictions",
                     format!("the swarm does not enforce ingress_from of {}", node.name),
+                );
+            }
+        }
+        for it in self.netd.services().await? {
+            if group.services.contains_key(&it.name)
+                && it
+                    .spec
+                    .ports
+                    .iter()
+                    .any(|it| !it.from.is_empty() || it.rate.is_some())
+            {
+                remarks.object(
+                    &self.options,
+                    "restrictions",
+                    format!(
+                        "the swarm does not enforce `from` and `rate` of the ports of {}",
+                        it.name
+                    ),
                 );
             }
         }
@@ -271,6 +307,16 @@ impl Migration {
                         "the swarm lacks {name}, which would stay in netd with its data: remove it"
                     ),
                 );
+            } else if survey
+                .services
+                .iter()
+                .any(|it| group.has(&it.id) && shares_port(it, other))
+            {
+                remarks.object(
+                    &self.options,
+                    name,
+                    format!("{name} stays in netd, and has a port of {}", group.name()),
+                );
             } else if !networks(other).is_disjoint(&used) {
                 remarks.object(
                     &self.options,
@@ -337,11 +383,13 @@ impl Migration {
                 Some("its constraints exclude the node".to_owned())
             } else if theirs.spec["Availability"] != "active" {
                 Some("the node is not active".to_owned())
-            } else if member.image.is_some()
+            } else if (member.image.is_some() || member.image_id.is_some())
                 && found(self.dockerd::<Value>(&machine.node, Call::get(path)).await)?
                     .is_none_or(|it| member.image_id.as_ref().is_some_and(|id| it["Id"] != *id))
             {
-                Some(format!("dockerd lacks the {image} that it has run"))
+                Some(format!(
+                    "dockerd lacks the {image} that it has run: pull or load it"
+                ))
             } else if member.running > 0
                 && let Some(paths) = self.missing_paths(service, machine).await?
             {
@@ -378,8 +426,32 @@ impl Migration {
     ) -> Result<()> {
         let mut group = before.clone();
         self.find_volumes(survey, &mut group).await?;
-        self.check_room(Side::Swarm(survey.manager()), survey, &group, remarks).await?;
+        self.check_room(Side::Swarm(survey.manager()), survey, &group, remarks)
+            .await?;
+        remarks.blockers.extend(foreign_users(&group, survey));
         let all = self.netd.cluster_volumes().await?;
+        for machine in survey.reachable() {
+            let node = &machine.node.name;
+            let here = all.iter().filter(|own| {
+                own.node.as_ref() == Some(node)
+                    && group.volumes().iter().any(|it| it.name == own.name)
+            });
+            let needed: u64 = here.filter_map(|it| it.size_bytes).sum();
+            if machine
+                .facts
+                .separate_free_bytes
+                .is_some_and(|it| it < needed)
+            {
+                remarks.object(
+                    &self.options,
+                    "disk",
+                    format!(
+                        "{node}: dockerd's directory lacks room for copies of {} MiB",
+                        needed >> 20
+                    ),
+                );
+            }
+        }
         for (name, member) in &group.services {
             for volume in member.volumes.iter().filter(|it| it.had_files) {
                 if let Some(path) = &volume.unnamed_at {
@@ -421,6 +493,16 @@ impl Migration {
         }
         Ok(())
     }
+}
+
+fn shares_port(one: &Object, other: &Object) -> bool {
+    let ports = |service: &Object| {
+        let all = items(&service.endpoint["Ports"]).iter();
+        BTreeSet::from_iter(
+            all.filter_map(|it| Some((it["PublishedPort"].as_u64()?, it["Protocol"].to_string()))),
+        )
+    };
+    !ports(one).is_disjoint(&ports(other))
 }
 
 fn changed_in_netd(name: &str) -> String {

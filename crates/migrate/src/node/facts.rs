@@ -31,23 +31,28 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
         return Ok(None);
     };
     let mut volumes = volumes(node).await?;
-    let (volumes, free_bytes) = blocking(node.netd.host().await?.state_dir, move |state| {
-        let own = Some(state.join("volumes"))
-            .filter(|it| it.exists())
-            .unwrap_or_else(|| state.to_owned());
-        for volume in volumes
-            .iter_mut()
-            .filter(|it| it.driver == "local" && it.options.is_empty())
-        {
-            volume.has_files = files::has_files(&volume.mountpoint)?;
-            volume.has_unused_files = files::has_files(&files::unused(&volume.mountpoint))?;
-            volume.copy_bytes = files::crosses_mounts(&volume.mountpoint, &own)
-                .then(|| files::size(&volume.mountpoint));
-        }
-        let disk = rustix::fs::statvfs(&own)?;
-        Ok((volumes, disk.f_bavail * disk.f_frsize))
-    })
-    .await?;
+    let theirs = Path::new(text(&info["DockerRootDir"])).join("volumes");
+    let (volumes, free_bytes, separate_free_bytes) =
+        blocking(node.netd.host().await?.state_dir, move |state| {
+            let own = Some(state.join("volumes"))
+                .filter(|it| it.exists())
+                .unwrap_or_else(|| state.to_owned());
+            for volume in volumes
+                .iter_mut()
+                .filter(|it| it.driver == "local" && it.options.is_empty())
+            {
+                volume.has_files = files::has_files(&volume.mountpoint)?;
+                volume.has_unused_files = files::has_files(&files::unused(&volume.mountpoint))?;
+                volume.copy_bytes = files::crosses_mounts(&volume.mountpoint, &own)
+                    .then(|| files::size(&volume.mountpoint));
+            }
+            let free = |it| rustix::fs::statvfs(it).map(|it| it.f_bavail * it.f_frsize);
+            let separate = free(&theirs)
+                .ok()
+                .filter(|_| files::crosses_mounts(&theirs, &own));
+            Ok((volumes, free(&own)?, separate))
+        })
+        .await?;
     let settings = match std::fs::read(SETTINGS) {
         Err(error) if error.kind() == ErrorKind::NotFound => Value::Null,
         read => serde_json::from_slice(&read.map_err(Error::at(Path::new(SETTINGS)))?)
@@ -84,6 +89,7 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
         info,
         volumes,
         free_bytes,
+        separate_free_bytes,
     }))
 }
 

@@ -156,8 +156,16 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
     let copies = waiting()
         .flat_map(Group::volumes)
         .filter(|it| it.node == *node)
-        .filter_map(|it| machine.volume(&it.source)?.copy_bytes);
-    let needed = RESERVE_BYTES + images.chain(copies).sum::<u64>();
+        .filter_map(|it| machine.volume(&it.source)?.copy_bytes)
+        .sum::<u64>();
+    if facts.separate_free_bytes.is_some_and(|it| it < copies) {
+        remarks.object(
+            options,
+            "disk",
+            format!("{node}: dockerd's directory lacks room for the copies that would undo a move"),
+        );
+    }
+    let needed = RESERVE_BYTES + images.sum::<u64>() + copies;
     if needed > facts.free_bytes {
         remarks.object(
             options,

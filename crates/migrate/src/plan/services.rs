@@ -298,8 +298,9 @@ impl Check<'_> {
         {
             self.remarks.object(self.options, service.name(), "without a task it is not clear which volumes its templates name, and none would move".to_owned());
         }
-        if has_volumes_by_slot(&service.spec) {
-            self.note("the swarm cannot place a slot with its volume: `back` needs all of them on one node");
+        let nodes = BTreeSet::from_iter(self.member.volumes.iter().map(|it| &it.node)).len();
+        if has_volumes_by_slot(&service.spec) && nodes > 1 {
+            self.remarks.object(self.options, "slots", "the swarm cannot place a slot with its volume: a failed move can only be repeated, and `back` needs all volumes on one node".to_owned());
         }
         let is_dockers = |path: &str| {
             survey
@@ -453,17 +454,6 @@ impl Check<'_> {
             .filter(|(_, it)| it.runs() && it.service().is_none())
         {
             let (name, node) = (other.name(), &machine.node.name);
-            if let Some(shared) = other.volumes().find(|mount| {
-                self.member
-                    .volumes
-                    .iter()
-                    .any(|it| it.node == *node && it.source == mount.name)
-            }) {
-                self.block(format!(
-                    "container {name} on {node} uses its volume {}: stop it",
-                    shared.name
-                ));
-            }
             let is_named = |mount: &&MountPoint| {
                 self.member
                     .volumes
