@@ -35,7 +35,8 @@ pub use data::{
 };
 pub use disruptions::{disruption_warnings, unready_warnings};
 pub use edge::holders::{
-    AddressLoss, AddressReport, address_losses, left_servers, unreached_services, withheld_ports,
+    AddressLoss, AddressReport, address_losses, left_servers, local_servers, unreached_services,
+    withheld_ports,
 };
 pub use edge::ports::{ADDRESS_PORTS_SINCE, address_warnings, set_address_ports};
 pub use edge::reach::reach_warnings;
@@ -60,9 +61,9 @@ pub use service::{
 pub use stack::{
     DeployStep, HoldRequest, RollbackScope, StackMember, StackRefusal, StackRemarks, VERSION_LABEL,
     check_docker_deploy, check_hold, check_successor, deploy_stack, has_job_failed, hold_stack,
-    inherit, inherit_ports, is_changing_access, keep_completed, note_other_client, refuse_once,
-    release_stack, remove_stack_resources, remove_stack_services, renew_hold, restricted_successor,
-    roll_back_stack, stack_members,
+    inherit, inherit_ports, is_changing_access, keep_completed, note_other_client, prune_window,
+    refuse_once, release_stack, remove_stack_resources, remove_stack_services, renew_hold,
+    roll_back_stack, stack_members, undo_prune,
 };
 pub use standalone::report_containers;
 pub use takeover::{check_swarm_claims, may_add_claims};

@@ -30,7 +30,9 @@ impl State {
     /// Whether a return to the swarm would need this volume.
     #[must_use]
     pub fn is_borrowed(&self, volume: &str) -> bool {
-        let label = self.takeover_journal().and_then(|it| it.spec.labels.get(BORROWED_LABEL));
+        let label = self
+            .takeover_journal()
+            .and_then(|it| it.spec.labels.get(BORROWED_LABEL));
         label.is_some_and(|all| all.split(',').any(|it| it == volume))
     }
 }

@@ -17,6 +17,7 @@ pub(crate) mod node;
 pub(crate) mod overview;
 mod own_ports;
 pub(crate) mod policy;
+pub(crate) mod removals;
 pub(crate) mod service;
 pub(crate) mod stack;
 mod state_file;
@@ -89,11 +90,16 @@ pub(crate) async fn remove(
     }
     let manager = agent.manager()?;
     let before = manager.state();
-    let losses = if resource == Resource::Node {
-        node::removal_warnings(agent, &before, name)
-    } else {
-        Vec::new()
-    };
+    if resource == Resource::Node
+        && before
+            .find::<control::Node>(name)
+            .is_ok_and(|it| !it.is_present())
+        && let Some(loss) = node::removal_warnings(agent, &before, name).pop()
+    {
+        return Err(Refusal::Busy(format!(
+            "{loss}: change those, or use --force"
+        )));
+    }
     let removing = manager.command(|draft| match resource {
         Resource::Node => take::<control::Node>(draft, name, |draft, id| {
             command::remove_node(draft, id, Removal::Down)
@@ -108,6 +114,7 @@ pub(crate) async fn remove(
         Resource::Data(DataKind::Config) => take::<Config>(draft, name, command::remove_config),
     });
     let id = removing.await?;
+    agent.removals.note(&before, id);
     let nodes = before.tasks_of(id).filter_map(|it| it.node);
     let silent = nodes.filter(|it| {
         before
@@ -124,7 +131,7 @@ pub(crate) async fn remove(
         .flat_map(|it| command::orphaned_rules(&manager.state(), &it.spec, &[]));
     Ok(Accepted {
         id: id.to_string(),
-        warnings: warnings.chain(rules).chain(losses).collect(),
+        warnings: warnings.chain(rules).collect(),
     })
 }
 

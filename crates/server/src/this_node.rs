@@ -38,6 +38,7 @@ pub struct ThisNode {
     pub(crate) catalogs: Arc<Mutex<BTreeMap<CatalogAddresses, SharedCatalog>>>,
     /// Shared by all tabs of the UI and all scrapes of metrics.
     pub(crate) summaries: Arc<Mutex<Summaries>>,
+    pub(crate) removals: Arc<crate::managed::removals::Removals>,
     /// Whether a manager answers from its own state, without a quorum.
     pub(crate) allows_stale: bool,
 }
@@ -51,6 +52,7 @@ impl ThisNode {
             agent,
             catalogs: Arc::default(),
             summaries: Arc::default(),
+            removals: Arc::default(),
             allows_stale: false,
         }
     }

@@ -30,12 +30,13 @@ fetch_without_netd() {
 }
 eventually fetch_without_netd
 
-# A rename keeps the service up, and restricted.
+# A refused rename keeps the service up, and restricted.
 eventually update shop_web --label-add netd.allow.to=none
-refuses 'runs, with any restrictions' deploy site
+refuses 'loses the restriction*removal of shop_web is undone' deploy site
+eventually fetch web
+prints none service shop_web '{{index .Spec.Labels "netd.allow.to"}}'
+deploy site >&2
 eventually fetch site
-prints none service shop_site '{{index .Spec.Labels "netd.allow.to"}}'
-deploy site 2>&1 | grep 'loses the restriction' >&2
 
 netctl network update --allow-from-add '*:9100' front 2>&1 | grep 'shop_api finds shop_site on network front' >&2
 
@@ -57,3 +58,7 @@ refuses '' page 8001
 
 echo '{services: {idle: {image: "web:1", deploy: {replicas: 0}}}, networks: {default: {external: true, name: front, labels: [netd.allow.from=none]}}}' >external.yml
 netctl stack deploy -c external.yml guest 2>&1 | grep 'netd.allow.from.*the network is external' >&2
+
+docker network create -d overlay -o com.docker.network.bridge.enable_icc=false apart >&2
+netctl network update --allow-from-rm none apart >&2
+prints '' docker network inspect -f '{{index .Options "com.docker.network.bridge.enable_icc"}}' apart

@@ -470,7 +470,7 @@ fn an_address_leaves_a_broken_hook_and_stays_on_the_last_node() -> Result<()> {
     );
     spec.node_args
         .insert("n1".to_owned(), vec!["--address-hook=/bin/true".to_owned()]);
-    let lab = Lab::started(spec)?;
+    let mut lab = Lab::started(spec)?;
     let [address, _] = lab.underlay().host(50);
     let script = format!(
         r#"
@@ -485,6 +485,13 @@ fn an_address_leaves_a_broken_hook_and_stays_on_the_last_node() -> Result<()> {
     run_in(&lab, &script)?;
     wait_holders(&lab, &[address], &["n1", "n2"])?;
     wait_holders(&lab, &[address], &["n1"])?;
+    lab.kill("n2")?;
+    lab.set_args("n2", &[]);
+    lab.start("n2")?;
+    run_in(
+        &lab,
+        "soon sh -c '$netctl address ls --no-trunc | grep \"only one of n1 and n2 has an address_hook\"'",
+    )?;
     lab.down()
 }
 
@@ -539,10 +546,15 @@ fn an_address_prefers_a_standby_that_admits_the_same_clients() -> Result<()> {
             format!("soon netctl address create {address}; soon netctl address move {address} n2");
         run_in(&lab, &script)?;
     }
-    let script = "avoided() { netctl address ls --no-trunc | grep -c 'n3: its ingress_from is not that of n2' | grep 4; }
+    let script = "avoided() { netctl address ls --no-trunc | grep -c 'n3: its address_hook or ingress_from is not that of n2' | grep 4; }
         soon avoided; netctl node update --availability drain n2";
     run_in(&lab, script)?;
     wait_holders(&lab, &all, &["n1"])?;
+    run_in(
+        &lab,
+        "soon sh -c '$netctl address ls --no-trunc | grep different'
+        netctl node update --availability drain n1 2>&1 | grep 'admit different clients'",
+    )?;
     lab.down()
 }
 

@@ -26,7 +26,7 @@ struct Rest {
     moving: Vec<String>,
     /// A line for each volume that stays.
     stuck: Vec<String>,
-    /// A line for each volume that stays because its services have no task.
+    /// A warning for each volume without a task, and each address of a lost node.
     idle: Vec<String>,
 }
 
@@ -140,6 +140,14 @@ async fn look(
             rest.stuck
                 .push(format!("node {} is not drained any more", node.name));
         } else if node.state == "down" {
+            for it in client.addresses().await? {
+                let own = it
+                    .notes
+                    .iter()
+                    .filter(|it| it.starts_with(&format!("{}: it does not answer", node.name)));
+                rest.idle
+                    .extend(own.map(|note| format!("address {}: {note}", it.address)));
+            }
             let used = work.volumes.iter().filter(|it| {
                 it.ownership
                     .as_ref()

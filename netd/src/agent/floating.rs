@@ -29,6 +29,7 @@ use topology::Topology;
 use tracing::{error, warn};
 
 use self::address::Address;
+use self::hook::Hook;
 use self::listeners::Listeners;
 use self::nodes::Nodes;
 use self::paths::Paths;
@@ -67,6 +68,7 @@ pub(super) async fn run(
             host,
             hook,
             addresses: BTreeMap::new(),
+            releasing: BTreeMap::new(),
             tick: Instant::now(),
             offer: None,
             eligible,
@@ -120,6 +122,8 @@ struct Holder {
     host: Host,
     hook: Option<PathBuf>,
     addresses: BTreeMap<IpAddr, Address>,
+    /// The hooks of removed addresses: a `release` has to end before the `take` of a new one.
+    releasing: BTreeMap<IpAddr, (Instant, Hook)>,
     /// The time of the next look at the host.
     tick: Instant,
     /// This node's offer as of that look; none before its first topology.
@@ -149,6 +153,7 @@ impl Holder {
                     .tasks_on(&wanted.node)
                     .any(|(_, it)| !it.ingress.is_empty()),
                 clients: wanted.clients.clone(),
+                has_hook: self.hook.is_some(),
                 kept_ports: self
                     .eligible
                     .borrow()
@@ -164,7 +169,11 @@ impl Holder {
         let removed = self
             .addresses
             .extract_if(.., |it, _| !wanted.addresses.contains_key(it));
-        removed.for_each(|(_, it)| it.release_hook());
+        self.releasing
+            .retain(|_, it| it.0.elapsed() < hook::TIMEOUT);
+        self.releasing.extend(
+            removed.filter_map(|(address, it)| Some((address, (Instant::now(), it.remove()?)))),
+        );
         for address in leased
             .iter()
             .filter(|it| !wanted.addresses.contains_key(it))
@@ -200,7 +209,15 @@ impl Holder {
             .nodes
             .retain(|it, _| wanted.addresses.contains_key(it));
         for (address, spec) in &wanted.addresses {
-            let new = || Address::new(*address, leased.contains(address), self.hook.clone());
+            let new = || {
+                let is_leased = leased.contains(address);
+                let start = || Some(Hook::start(self.hook.clone()?, *address, is_leased));
+                Address::new(
+                    *address,
+                    is_leased,
+                    self.releasing.remove(address).map(|it| it.1).or_else(start),
+                )
+            };
             let state = self.addresses.entry(*address).or_insert_with(new);
             let peers = nodes.peers(*address);
             let others = peers

@@ -424,6 +424,8 @@ impl NodeAgent {
 
     /// Removes expired flows and resolved addresses, and reads the traffic map and the denials.
     pub(super) async fn collect_garbage(&mut self) {
+        self.edge.retry();
+        self.eligible.retry();
         self.read_traffic();
         if !self.policies.input().tasks.is_empty() {
             self.save_denials();

@@ -72,6 +72,13 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
         outcome
     }
 
+    /// Repeats a write that the disk has refused.
+    pub(super) fn retry(&mut self) {
+        if !self.is_saved {
+            self.change(|_| ());
+        }
+    }
+
     /// Takes another value only if that can be saved.
     pub(super) fn replace(&mut self, next: Arc<T>) -> io::Result<()> {
         if self.value != next {

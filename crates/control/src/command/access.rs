@@ -89,7 +89,8 @@ impl<'a> Access<'a> {
             self.dropped_rules(next)
                 .filter(|_| replaces_all || gone.contains(&FROM)),
         );
-        warnings.extend(self.replaced_clients(next));
+        warnings.extend(self.replaced_clients(next, replaces_all));
+        warnings.extend(self.copied_clients(next));
         let removed = now.endpoint.ports.iter().filter(|old| {
             (now.rate(old).is_some() || !now.clients(old).is_empty())
                 && !spec
@@ -156,11 +157,23 @@ impl<'a> Access<'a> {
 
     /// A warning of the rules that a remaining list lacks: a command may have added them, for clients that are in use.
     pub(super) fn dropped_rules(&self, next: &Self) -> Option<String> {
-        let (old, new) = self.enforced().zip(next.enforced())?;
-        let from = old
-            .from
-            .iter()
-            .find_map(|(network, old)| added(new.from.get(network)?, old));
+        let new = next.enforced()?;
+        if self.spec.any_label(MODE) == Some("audit") && next.spec.any_label(MODE).is_none() {
+            return Some(format!(
+                "the audit of service {} ends, and the lists of its file are enforced",
+                next.spec.name
+            ));
+        }
+        let old = self.enforced()?;
+        let from = old.from.iter().find_map(|(network, rules)| {
+            let replacement = || {
+                new.from
+                    .iter()
+                    .find(|it| !old.from.contains_key(it.0))
+                    .map(|it| it.1)
+            };
+            added(new.from.get(network).or_else(replacement)?, rules)
+        });
         let to = new.to.zip(old.to).and_then(|(new, old)| added(&new, &old));
         let rules = Vec::from_iter(from.into_iter().chain(to)).join(", ");
         (!rules.is_empty()).then(|| {
@@ -171,21 +184,37 @@ impl<'a> Access<'a> {
         })
     }
 
-    /// A warning for each port whose list is replaced by other clients: `--publish-add` does not add them.
-    fn replaced_clients(&self, next: &Self) -> impl Iterator<Item = String> {
-        next.spec.endpoint.ports.iter().filter_map(|new| {
-            let old = self
-                .spec
-                .endpoint
-                .ports
-                .iter()
-                .find(|it| has_same_number(it, new))?;
-            (!covers(&old.from, &new.from) && !covers(&new.from, &old.from)).then(|| {
-                format!(
-                    "the port to {} of {} admits {} in place of {}",
-                    new.target, next.spec.name, new.from, old.from
-                )
-            })
+    /// A warning for each port whose list loses clients that the command has not named: `--publish-add` does not add to it.
+    pub(super) fn replaced_clients(
+        &self,
+        next: &Self,
+        replaces_all: bool,
+    ) -> impl Iterator<Item = String> {
+        next.spec.endpoint.ports.iter().filter_map(move |port| {
+            let mut ports = self.spec.endpoint.ports.iter();
+            let old = ports.find(|it| has_same_number(it, port))?;
+            let (old, new) = (self.spec.clients(old), next.spec.clients(port));
+            (!old.is_empty() && !covers(&new, &old) && (replaces_all || !covers(&old, &new))).then(
+                || {
+                    format!(
+                        "the port to {} of {} admits {new} in place of {old}",
+                        port.target, next.spec.name
+                    )
+                },
+            )
+        })
+    }
+
+    /// A warning for each further port to a target that has its list: files and Docker's client state none, and inherit it.
+    fn copied_clients(&self, next: &Self) -> impl Iterator<Item = String> {
+        let (old, new) = (&self.spec.endpoint.ports, &next.spec.endpoint.ports);
+        let added = new.iter().filter(|port| {
+            !port.from.is_empty() && old.iter().all(|it| it.published != port.published)
+        });
+        added.filter_map(|port| {
+            let mut kept = old.iter().filter(|it| new.contains(it));
+            kept.find(|it| has_same_target(it, port) && it.from == port.from)?;
+            Some(format!("port {} admits only {}, like the other port to {}: netctl's --publish-add with from=any opens it", port.published?, port.from, port.target))
         })
     }
 
@@ -351,17 +380,6 @@ pub fn changes_access(old: &ServiceSpec, new: &ServiceSpec) -> bool {
             .iter()
             .chain(&[MODE])
             .any(|it| old.any_label(it) != new.any_label(it))
-}
-
-/// Gives `spec` the labels that restrict `other`, and that it lacks.
-pub(super) fn copy_labels(spec: &mut ServiceSpec, other: &ServiceSpec) {
-    for name in Vec::from_iter(LABELS.into_iter().filter(|it| spec.any_label(it).is_none())) {
-        spec.labels.extend(
-            other
-                .any_label(name)
-                .map(|it| (name.to_owned(), it.to_owned())),
-        );
-    }
 }
 
 /// Gives `spec` the restrictions, closed ports and plain labels in which `new` differs from `old`.

@@ -89,7 +89,10 @@ pub fn change_network_clients(
     change: impl FnOnce(Option<&String>) -> Option<String>,
 ) -> Result<Vec<String>, CommandError> {
     let mut spec = draft.find::<Network>(&id.to_string())?.spec.clone();
-    let Some(list) = change(spec.driver_options.get(FROM).or(spec.labels.get(FROM))) else {
+    // `enable_icc=false` is a list, too.
+    let implied = matches!(Policy::of_network(&spec), Ok(Some(_))).then(|| "none".to_owned());
+    let stated = spec.driver_options.get(FROM).or(spec.labels.get(FROM));
+    let Some(list) = change(stated.or(implied.as_ref())) else {
         return Ok(Vec::new());
     };
     let rules = |it: &NetworkSpec| {

@@ -45,8 +45,8 @@ pub use places::check_docker_deploy;
 pub(super) use records::note_creation;
 pub use refusal::StackRefusal;
 pub use service::{has_failed as has_job_failed, keep_completed};
-pub use successors::{refuse_once, restricted_successor};
-pub use writers::check_successor;
+pub use successors::{refuse_once, undo_prune};
+pub use writers::{check_successor, prune_window};
 
 /// The first format with [`StackHistory`].
 const HISTORY_SINCE: Format = Format::new(8);

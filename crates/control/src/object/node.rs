@@ -65,7 +65,8 @@ impl Node {
     }
 
     /// Whether it sends heartbeats, ready or not.
-    pub(crate) fn is_present(&self) -> bool {
+    #[must_use]
+    pub fn is_present(&self) -> bool {
         let NodeStatus { state, message, .. } = &self.status;
         *state == NodeState::Ready || *state == NodeState::Unknown && !message.is_empty()
     }

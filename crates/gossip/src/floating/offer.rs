@@ -16,6 +16,8 @@ pub struct Offer {
     pub clients: Sources,
     /// The first [`Self::MAX_PORTS`] that it keeps for its processes and standalone containers.
     pub kept_ports: Vec<HostPort>,
+    /// Whether it has the setting `address_hook`.
+    pub has_hook: bool,
 }
 
 impl Offer {
@@ -26,6 +28,12 @@ impl Offer {
     #[must_use]
     pub fn read(table: &Table) -> Option<Self> {
         postcard::from_bytes(table.get(Self::KEY)?).ok()
+    }
+
+    /// Whether it admits the clients of a `holder`, and has a hook if that has.
+    #[must_use]
+    pub fn can_replace(&self, holder: &Self) -> bool {
+        self.clients == holder.clients && self.has_hook >= holder.has_hook
     }
 
     /// The body of its record.

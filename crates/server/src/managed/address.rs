@@ -115,8 +115,7 @@ pub(super) fn losses_without(agent: &Handle, node: &str) -> Vec<String> {
                 ));
             }
         }
-        if !spec.is_on_all
-            && claims.holder_names() == [node]
+        if claims.holder_names() == [node]
             && claims.alive.len() > 1
             && claims.alive.iter().all(|it| it.1.stance != Stance::Standby)
         {
@@ -157,6 +156,12 @@ pub(crate) async fn update(
     let claims = Claims::of(agent, address);
     let mut warnings = port_warnings(&manager.state(), address, &stored, &claims);
     warnings.extend(dropped);
+    let silent = super::gather::silent_nodes(agent, &manager.state()).await;
+    if !silent.is_empty() {
+        warnings.push(format!(
+            "nodes that do not answer forward the earlier ports until managers reach them: {silent}"
+        ));
+    }
     claims.confirm(FloatingAddress {
         warnings,
         ..wire(address, &stored, &claims)
@@ -183,6 +188,7 @@ fn port_notes(state: &State, stored: &control::FloatingAddress, claims: &Claims)
     command::unreached_services(state, stored, &report)
         .into_iter()
         .chain(command::withheld_ports(state, &report))
+        .chain(command::local_servers(state, stored, &report))
         .collect()
 }
 
@@ -255,7 +261,7 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
     claims.confirm(FloatingAddress {
         warnings: [
             Vec::from_iter(is_in_use.then_some(warning)),
-            Vec::from_iter(claims.unequal_clients()),
+            Vec::from_iter(claims.unequal_settings()),
             port_warnings(&manager.state(), address, &stored, &claims),
         ]
         .concat(),
@@ -339,6 +345,7 @@ async fn hand_over(
                             format!("node {it} does not answer, and may still have the address")
                         }),
                 )
+                .chain(claims.unequal_settings())
                 .chain(containers)
                 .chain(resets(&manager.state())),
         ),
@@ -464,7 +471,7 @@ fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> 
         is_settling: claims.awaits_hook(),
         faults: claims.faults(true),
     };
-    wire.notes.extend(claims.unequal_clients());
+    wire.notes.extend(claims.unequal_settings());
     let lost = claims.lost_holders().filter(|_| stored.is_on_all);
     wire.notes
         .extend(lost.map(|it| format!("{it}: it does not answer, and may still have the address")));

@@ -84,6 +84,14 @@ where
 
 /// A warning of the nodes that a change of access may not reach: their kernels go on serving clients.
 pub(super) async fn unreached(agent: &ThisNode, state: &State) -> Option<String> {
+    let nodes = silent_nodes(agent, state).await;
+    (!nodes.is_empty()).then(|| {
+        format!("nodes that do not answer may keep the earlier ports and restrictions: {nodes}; if this takes access away from tasks there, the other nodes stop using these within about 10 s, even for allowed clients")
+    })
+}
+
+/// The names of the nodes that do not answer now, for a message.
+pub(super) async fn silent_nodes(agent: &ThisNode, state: &State) -> String {
     let mut asked = JoinSet::new();
     for node in state
         .all::<Node>()
@@ -100,10 +108,7 @@ pub(super) async fn unreached(agent: &ThisNode, state: &State) -> Option<String>
             .then_some(name)
         });
     }
-    let nodes = Vec::from_iter(asked.join_all().await.into_iter().flatten()).join(", ");
-    (!nodes.is_empty()).then(|| {
-        format!("nodes that do not answer may keep the earlier ports and restrictions: {nodes}; if this takes access away from tasks there, the other nodes stop using these within about 10 s, even for allowed clients")
-    })
+    Vec::from_iter(asked.join_all().await.into_iter().flatten()).join(", ")
 }
 
 /// The API of a node. That of this node needs no leader.

@@ -176,16 +176,15 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     let creating = manager.command(|draft| {
         let before = State::clone(draft);
         command::check_successor(draft, &wanted, caller.age())?;
-        if let Some(refusal) = command::refuse_once(draft, &wanted, caller.age()) {
-            let Some(spec) = command::restricted_successor(draft, &wanted, caller.age()) else {
-                return Ok(Err(refusal));
-            };
-            let id = command::create_service(draft, spec)?;
-            existing.apply(draft, id)?;
-            command::note_other_client(draft, &before);
-            return Ok(Err(
-                command::StackRefusal::Restricted(refusal.to_string()).into()
-            ));
+        if let Some(reasons) = command::refuse_once(draft, &wanted, caller.age()) {
+            let pruned = agent.removals.of(&caller);
+            return Ok(Err(command::undo_prune(
+                draft,
+                &wanted,
+                reasons,
+                &pruned,
+                caller.age(),
+            )));
         }
         let id = command::create_service(draft, wanted.clone())?;
         existing.apply(draft, id)?;

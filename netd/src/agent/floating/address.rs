@@ -5,12 +5,11 @@ mod lease;
 use std::hash::{BuildHasher as _, RandomState};
 
 use std::net::IpAddr;
-use std::path::PathBuf;
 
 use std::time::Duration;
 
 use dataplane::floating::{Choice, FloatingError, Interface};
-use gossip::floating::{Claim, Peer, Side, Stance, Step};
+use gossip::floating::{Claim, Offer, Peer, Side, Stance, Step};
 use model::edge::Floating;
 use model::{NodeName, chain};
 use swim::{Presence, Snapshot};
@@ -43,6 +42,8 @@ pub(super) struct Address {
     was_cut_off: bool,
     /// The last live holder, and the time at which it was seen.
     holder: Option<(NodeName, Claim, Instant)>,
+    /// The last offer of a holder. Gossip forgets that of a node that leaves.
+    holder_offer: Option<Offer>,
     /// Whether no other node has held the address after this one.
     was_last_holder: bool,
     /// The length of the lease, in seconds.
@@ -76,11 +77,8 @@ pub(super) struct Address {
 
 impl Address {
     /// An address that the node has from before a restart is held with the lowest term: any takeover since wins.
-    pub(super) fn new(address: IpAddr, is_leased: bool, hook: Option<PathBuf>) -> Self {
-        let (now, hook) = (
-            Instant::now(),
-            hook.map(|it| Hook::start(it, address, is_leased)),
-        );
+    pub(super) fn new(address: IpAddr, is_leased: bool, hook: Option<Hook>) -> Self {
+        let now = Instant::now();
         Self {
             address,
             claim: Claim {
@@ -94,6 +92,7 @@ impl Address {
             known_since: now,
             was_cut_off: false,
             holder: None,
+            holder_offer: None,
             lease: 0,
             was_last_holder: is_leased,
             hook_calls: (0, now),
@@ -117,8 +116,9 @@ impl Address {
         &self.claim
     }
 
-    pub(super) fn release_hook(&self) {
-        self.hook.iter().for_each(Hook::release);
+    /// Returns its hook, whose `release` may still run.
+    pub(super) fn remove(self) -> Option<Hook> {
+        self.hook.inspect(Hook::release)
     }
 
     pub(super) async fn step<'a>(
@@ -174,6 +174,7 @@ impl Address {
     fn remember_holder<'a>(&mut self, snapshot: &'a Snapshot, peers: &mut Vec<Peer<'a>>) {
         if let Some(holder) = peers.iter().find(|it| it.is_alive && it.claim.is_holder()) {
             self.holder = Some((holder.name.clone(), holder.claim.clone(), Instant::now()));
+            self.holder_offer = holder.offer.cloned();
             (self.was_cut_off, self.was_last_holder) = (false, false);
         } else if let Some((name, claim, seen)) = &self.holder
             && seen.elapsed() < RESTART
@@ -247,23 +248,26 @@ impl Address {
         if spec.is_on_all && self.side == Side::Idle && round.paths.is_stranded() {
             return Err(Stance::Unfit(Paths::STRANDED.to_owned()));
         }
-        if spec.is_on_all {
-            return Ok((interface, 1));
-        }
-
         if let Some((holder, ..)) = &self.holder
             && !is_holder
+            && !spec.is_on_all
             && spec.move_term <= self.claim.highest_term(peers)
-            && round.nodes.has_closer_heir(holder, peers)
+            && self
+                .holder_offer
+                .as_ref()
+                .is_some_and(|it| round.nodes.has_closer_heir(it, peers))
         {
             return Err(Stance::Unfit(format!(
-                "its ingress_from is not that of {holder}"
+                "its address_hook or ingress_from is not that of {holder}"
             )));
         }
         self.broken_path = round
             .paths
             .check(spec, round.nodes, peers)
             .map_err(|it| self.fail(it))?;
+        if spec.is_on_all {
+            return Ok((interface, 1));
+        }
         let term = self.elect(spec, &interface, round, peers).await?;
         Ok((interface, term))
     }

@@ -9,10 +9,10 @@ use gossip::floating::Stance;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_secs(5);
 /// Failed calls after which a new holder makes way.
 const ATTEMPTS: u32 = 3;
@@ -112,7 +112,7 @@ async fn follow(
         }
         let is_held = *wanted.borrow_and_update();
         let verb = if is_held { "take" } else { "release" };
-        let mut released = wanted.clone();
+        let (mut released, start) = (wanted.clone(), Instant::now());
         let fault = tokio::select! {
         outcome = call(&program, verb, address) => outcome.err(),
         // A slow `take` would overtake that of the next holder.
@@ -126,7 +126,11 @@ async fn follow(
         if is_held {
             report.send_modify(|it| {
                 it.has_succeeded |= fault.is_none();
-                it.failures += u32::from(fault.is_some());
+                it.failures += if start.elapsed() >= TIMEOUT {
+                    ATTEMPTS
+                } else {
+                    fault.is_some().into()
+                };
                 it.fault = fault.unwrap_or_default();
             });
         }

@@ -120,18 +120,15 @@ impl<'a> Nodes<'a> {
         self.topology.is_none() || node == self.name || self.others.contains_key(node)
     }
 
-    /// Whether this node admits other clients than a holder, and a standby does not.
-    pub(super) fn has_closer_heir(&self, holder: &NodeName, peers: &[Peer<'_>]) -> bool {
-        let Some((_, Some(holder))) = self.others.get(holder) else {
-            return false;
-        };
+    /// Whether this node has other settings than a holder, and a standby has not.
+    pub(super) fn has_closer_heir(&self, holder: &Offer, peers: &[Peer<'_>]) -> bool {
         let standbys = peers
             .iter()
             .filter(|it| it.is_alive && it.claim.stance == Stance::Standby);
-        self.offer.is_some_and(|it| it.clients != holder.clients)
+        self.offer.is_some_and(|it| !it.can_replace(holder))
             && standbys
                 .filter_map(|it| it.offer)
-                .any(|it| it.clients == holder.clients)
+                .any(|it| it.can_replace(holder))
     }
 
     pub(super) fn has_lost(&self) -> bool {

@@ -87,7 +87,7 @@ fn a_network_is_measured_against_the_one_that_it_replaces() {
     let on = |joined| service(&[], joined, &[]);
     assert!(warnings(&on(&[1]), &on(&[0]), false).ends_with("of network narrow: open has none"));
     assert!(warnings(&on(&[1]), &on(&[2]), true).ends_with("more clients: job"));
-    assert_eq!(warnings(&on(&[2]), &on(&[1]), true), "");
+    assert!(warnings(&on(&[2]), &on(&[1]), true).ends_with("rules that allow: job"));
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_port_that_admits_more_clients_is_warned_of() {
         "port 80 of web loses its list of clients, and is open to all"
     );
     assert!(warnings("192.0.2.0/24").contains("admits more clients"));
-    assert_eq!(warnings("192.0.2.0/26"), "");
+    assert!(warnings("192.0.2.0/26").ends_with("in place of 192.0.2.0/25"));
     assert!(warnings("203.0.113.0/24").ends_with("in place of 192.0.2.0/25"));
 }
 
@@ -206,4 +206,35 @@ proptest! {
     fn an_unchanged_service_has_no_warning(spec in any_service()) {
         prop_assert_eq!(warnings(&spec, &spec, true), "");
     }
+}
+
+#[test]
+fn a_deploy_names_the_audit_that_it_ends() {
+    let audited = service(&[(MODE, "audit")], &[1], &[]);
+    assert!(
+        warnings(&audited, &service(&[], &[1], &[]), true).contains("audit of service web ends")
+    );
+    assert_eq!(
+        warnings(&audited, &service(&[(MODE, "enforce")], &[1], &[]), true),
+        ""
+    );
+}
+
+#[test]
+fn a_port_that_refuses_clients_whom_no_command_has_named_is_warned_of() {
+    let [wide, mut narrow] = ["192.0.2.0/24", "192.0.2.0/25"].map(|list| {
+        let mut spec = service(&[(ServiceSpec::PORTS_FROM, list)], &[], &[]);
+        spec.endpoint.ports.push(port(8080));
+        spec
+    });
+    assert!(warnings(&wide, &narrow, true).ends_with("in place of 192.0.2.0/24"));
+    assert_eq!(warnings(&wide, &narrow, false), "");
+
+    narrow.endpoint.ports[0].from = narrow.clients(&narrow.endpoint.ports[0]);
+    let mut two = narrow.clone();
+    two.endpoint.ports.push(PublishSpec {
+        published: port(81).published,
+        ..narrow.endpoint.ports[0].clone()
+    });
+    assert!(warnings(&narrow, &two, false).starts_with("port 81 admits only"));
 }

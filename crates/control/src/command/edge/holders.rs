@@ -14,12 +14,19 @@ use crate::scheduler::meets;
 use crate::state::State;
 use crate::time::Time;
 
+/// Most notes of one kind about the nodes of an address.
+const MAX_NOTES: usize = 5;
+
 /// An address as gossip shows it, by the names of nodes.
 #[derive(Clone, Debug, Default)]
 pub struct AddressReport {
     pub holders: BTreeSet<String>,
     /// The nodes without an interface for it.
     pub unconnected: BTreeSet<String>,
+    /// The nodes that cannot take it now, for a reason of their own.
+    pub unfit: BTreeSet<String>,
+    /// A note if a standby would serve it otherwise than the holder.
+    pub unequal_settings: Option<String>,
     /// The ports that a holder or standby keeps for its own servers, each with such a node.
     pub kept_ports: BTreeMap<HostPort, String>,
 }
@@ -131,12 +138,14 @@ impl NodeChange<'_> {
             state
                 .all::<Node>()
                 .map(AsRef::as_ref)
-                .filter(|it| is_eligible(it)),
+                .filter(|it| is_eligible(it) && !report.unfit.contains(&it.description.hostname)),
         );
         let text = if heirs.is_empty() {
             format!("no other node can hold address {address}")
         } else {
-            left_servers(state, (address, floating), node, &heirs).filter(|_| is_holder)?
+            left_servers(state, (address, floating), node, &heirs)
+                .or_else(|| report.unequal_settings.clone())
+                .filter(|_| is_holder)?
         };
         leaves.then_some(AddressLoss {
             text,
@@ -236,6 +245,40 @@ pub fn left_servers(
     node: &Node,
     heirs: &[&Node],
 ) -> Option<String> {
+    let names = only_on(state, floating, node, heirs)?;
+    Some(format!(
+        "address {address} leaves {}, and does not reach {names}",
+        node.description.hostname
+    ))
+}
+
+/// A note for each eligible node with servers without forwarding that another lacks: any restart of netd may move the address.
+#[must_use]
+pub fn local_servers(
+    state: &State,
+    floating: &FloatingAddress,
+    report: &AddressReport,
+) -> Vec<String> {
+    let all = state.all::<Node>().map(AsRef::as_ref);
+    let eligible = Vec::from_iter(
+        all.filter(|it| report.admits(floating, it) && it.is_present() && !is_drained(it)),
+    );
+    let note = |node: &&Node| {
+        let names = only_on(state, floating, node, &eligible)?;
+        Some(format!(
+            "{}: the address reaches {names} only while it is there: see --constraint",
+            node.description.hostname
+        ))
+    };
+    eligible.iter().filter_map(note).take(MAX_NOTES).collect()
+}
+
+fn only_on(
+    state: &State,
+    floating: &FloatingAddress,
+    node: &Node,
+    heirs: &[&Node],
+) -> Option<String> {
     let ports = |node: &Node| {
         let containers = state
             .get::<NodeContainers>(node.id)
@@ -263,13 +306,7 @@ pub fn left_servers(
             .map(|it| it.0)
             .chain(services.map(|it| it.spec.name.as_str())),
     );
-    (!names.is_empty()).then(|| {
-        format!(
-            "address {address} leaves {}, and does not reach {}",
-            node.description.hostname,
-            Vec::from_iter(names).join(", ")
-        )
-    })
+    (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
 }
 
 fn services_on<'a>(state: &'a State, node: &Node) -> impl Iterator<Item = &'a Service> {

@@ -314,7 +314,7 @@ fn keep_added_constraints(spec: &mut ServiceSpec, now: &ServiceSpec) -> Option<S
                 .any(|it| it.parse().ok().as_ref() == Some(*own))
     });
     let added = Vec::from_iter(added.cloned());
-    let warning = added.first().map(|it| format!("service {} keeps {it} from its takeover: `service update --constraint-rm` alone removes that", spec.name));
+    let warning = added.first().map(|it| format!("service {} keeps {it} from its takeover, until `service update --constraint-rm`, or a file that names its node", spec.name));
     all.extend(added);
     spec.labels.insert(name.to_owned(), label.clone());
     warning

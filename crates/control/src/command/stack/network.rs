@@ -59,20 +59,28 @@ impl Transition<'_> {
             else {
                 continue;
             };
-            let (rules, mut networks) = (
-                wanted.any_label(policy::FROM),
-                now.spec.task.networks.iter(),
-            );
-            if rules == now.spec.any_label(policy::FROM)
+            let (labels, mut networks) =
+                ([policy::FROM, policy::MODE], now.spec.task.networks.iter());
+            if labels
+                .iter()
+                .all(|it| wanted.any_label(it) == now.spec.any_label(it))
                 || now.spec.mode.is_job()
                 || networks.all(|it| list(before, it.network) == list(&self.draft, it.network))
             {
                 continue;
             }
             let mut spec = now.spec.clone();
-            spec.labels.remove(policy::FROM);
-            spec.labels
-                .extend(rules.map(|it| (policy::FROM.to_owned(), it.to_owned())));
+            // The end of an audit would enforce the old list of destinations.
+            let destinations =
+                (now.spec.any_label(policy::MODE) == Some("audit")).then_some(policy::TO);
+            for name in labels.into_iter().chain(destinations) {
+                spec.labels.remove(name);
+                spec.labels.extend(
+                    wanted
+                        .any_label(name)
+                        .map(|it| (name.to_owned(), it.to_owned())),
+                );
+            }
             self.warn_of_restrictions(&[&spec]);
             self.put(Some(&now), spec)?;
         }

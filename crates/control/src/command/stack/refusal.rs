@@ -99,23 +99,9 @@ pub enum StackRefusal {
         "service {service} has {what}: `docker stack deploy` would not keep that place, so use `netctl stack deploy`"
     )]
     NeedsNetctl { service: String, what: String },
-    /// That client shows no warnings, and has pruned the old service already.
-    #[error(
-        "service {new} would start without the files of {old}, which has run the same program: mount the external volume {volume}, or repeat the command to start without them"
-    )]
-    Renamed {
-        old: String,
-        new: String,
-        volume: String,
-    },
     /// Docker's client would hide these warnings.
     #[error("{0}; to accept that, deploy again, or with netctl")]
     Unconfirmed(String),
-    /// The same, but the service has been created: its predecessor is gone.
-    #[error(
-        "it runs, with any restrictions of the pruned service that its file lacks, and the deploy stops here. As its file states it: {0}"
-    )]
-    Restricted(String),
 }
 
 impl StackRefusal {
@@ -137,10 +123,8 @@ impl StackRefusal {
             | Self::SecondWriter { .. }
             | Self::Twin { .. }
             | Self::Unconfirmed(_)
-            | Self::Restricted(_)
             | Self::NeedsNetctl { .. }
-            | Self::Absolute { .. }
-            | Self::Renamed { .. } => CommandErrorKind::FailedPrecondition,
+            | Self::Absolute { .. } => CommandErrorKind::FailedPrecondition,
             Self::PruneAll(_) => CommandErrorKind::InvalidArgument,
         }
     }

@@ -1,29 +1,75 @@
 //! Compares a new service with the removed one whose place it takes: commands may have restricted that beyond its files.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use model::spec::policy::{FROM, MODE};
+use model::spec::policy::FROM;
 use model::spec::{Process, ServiceSpec};
 
 use super::records::{history_of, removed_namesake};
-use super::writers::prune_window;
+use super::writers::{common_data, left_files, prune_window};
 use super::{HOLDS_SINCE, StackRefusal, stack_members};
-use crate::command::access::{Access, LABELS, Loss, copy_labels, has_same_number};
+use crate::command::access::{Access, Loss, has_same_number};
 use crate::command::edge::ports::displacements;
 use crate::command::policy::{foreign_lists, names_client, wider_networks};
 use crate::command::takeover::is_step;
-use crate::command::{CommandError, labels};
+use crate::command::{CommandError, create_service, labels};
 use crate::draft::Draft;
-use crate::object::{PrunedService, Service, StackHistory, stack_of};
+use crate::object::{PrunedService, Service, StackHistory, UnnamedVolumes, stack_of};
 use crate::state::State;
 
-/// The refusal of a new service of `docker stack deploy` that lifts a restriction or takes an address, since that client shows no warning
-/// of one. The draft records it, so that the same deploy passes the next time.
+/// The refusal of a new service for these `reasons`. Docker's client stops at it, so the services that it has `pruned` run again,
+/// but for those whose ports or data have passed to a new one.
+pub fn undo_prune(
+    draft: &mut Draft,
+    spec: &ServiceSpec,
+    reasons: String,
+    pruned: &[Arc<Service>],
+    client_age: Option<Duration>,
+) -> CommandError {
+    let (stack, mut text) = (stack_of(&spec.labels).unwrap_or_default(), vec![reasons]);
+    let (mut changed, now) = (stack_members::<Service>(draft, stack), draft.time());
+    let is_recent = |time| now.since(time) <= prune_window(client_age);
+    changed.retain(|it| is_recent(it.meta.updated));
+    for old in pruned
+        .iter()
+        .filter(|it| stack_of(&it.spec.labels) == Some(stack))
+    {
+        let is_replaced = changed.iter().any(|it| {
+            is_recent(it.meta.created)
+                && (shares_port(&it.spec, &old.spec) || common_data(draft, &old.spec, it).is_some())
+        });
+        let fate = if !is_replaced && restore(draft, old).is_ok() {
+            "is undone"
+        } else {
+            "stands"
+        };
+        text.push(format!("the removal of {} {fate}", old.spec.name));
+    }
+    if !changed.is_empty() {
+        text.push("the stack is half deployed".to_owned());
+    }
+    StackRefusal::Unconfirmed(text.join("; ")).into()
+}
+
+fn restore(draft: &mut Draft, old: &Service) -> Result<(), CommandError> {
+    let id = create_service(draft, old.spec.clone())?;
+    draft.change(id, |it: &mut Service| {
+        it.previous.clone_from(&old.previous);
+        if let Some(UnnamedVolumes { holder, paths }) = UnnamedVolumes::of(old) {
+            (it.predecessor, it.unnamed_volumes) = (Some(holder), paths);
+        }
+    });
+    Ok(())
+}
+
+/// The reasons to refuse a new service of `docker stack deploy` that lifts a restriction, leaves files behind or takes an address, since that client shows no warning
+/// of one. The draft records them, so that the same deploy passes the next time.
 pub fn refuse_once(
     draft: &mut Draft,
     spec: &ServiceSpec,
     client_age: Option<Duration>,
-) -> Option<CommandError> {
+) -> Option<String> {
     let stack = stack_of(&spec.labels)
         .filter(|_| !spec.docker.is_empty() && !is_step(spec) && draft.format() >= HOLDS_SINCE)?;
     let is_earlier = |it: &Service| {
@@ -45,15 +91,23 @@ pub fn refuse_once(
     let originals = members
         .iter()
         .filter(|it| !returns && is_earlier(it) && has_same_program(&it.spec, spec));
-    let original =
-        originals.filter_map(|it| describe(&it.spec, Access::of(draft, &it.spec).losses(&new)));
-    let reasons = warning(draft, &new, spec)
+    let original = originals
+        .clone()
+        .filter_map(|it| describe(&it.spec, Access::of(draft, &it.spec).losses(&new)));
+    let reasons = against_pruned(draft, &new, spec, prune_window(client_age))
+        .or_else(|| warning(draft, &new, spec))
         .into_iter()
+        .chain(left_files(draft, (stack, spec), prune_window(client_age)))
         .chain(original.take(1))
         .chain(inherited_list(spec).filter(|_| !returns || spec.has_default_clients()))
         .chain(labels::idle_restrictions(draft, spec))
         .chain(wider_networks(draft, spec))
-        .chain(lost_server(draft, stack, spec))
+        .chain(lost_server(
+            draft,
+            stack,
+            spec,
+            originals.map(|it| &it.spec),
+        ))
         .chain(super::inheritance::foreign_restrictions(draft, spec))
         .chain(displacements(draft, spec, is_earlier));
     let reasons = Some(Vec::from_iter(reasons).join("; ")).filter(|it| !it.is_empty())?;
@@ -62,82 +116,76 @@ pub fn refuse_once(
         .refusals
         .insert(spec.name.to_string(), (draft.time(), reasons.clone()));
     draft.put(history);
-    told.is_none_or(|it| it.1 != reasons)
-        .then(|| StackRefusal::Unconfirmed(reasons).into())
+    told.is_none_or(|it| it.1 != reasons).then_some(reasons)
 }
 
-/// The spec that takes the place of a refused one if its deploy has pruned the predecessor already: it has the labels of that.
-#[must_use]
-pub fn restricted_successor(
+/// Compares a service with those that its deploy has pruned: with any that has no successor yet, if none has its program.
+fn against_pruned(
     draft: &Draft,
+    new: &Access<'_>,
     spec: &ServiceSpec,
-    client_age: Option<Duration>,
-) -> Option<ServiceSpec> {
-    let old = pruned_predecessor(draft, spec, client_age)?;
-    let stated = Access::of(draft, spec);
-    let mut spec = spec.clone();
-    copy_labels(&mut spec, &old.spec);
-    // A list that the file states is meant, whatever it adds.
-    let mut like_old = spec.clone();
-    like_old.labels.extend(
-        LABELS
-            .into_iter()
-            .filter_map(|it| Some((it.to_owned(), old.spec.any_label(it)?.to_owned()))),
-    );
-    let [new, like_old] = [&spec, &like_old].map(|it| Access::of(draft, it));
-    let mut earlier = removed_namesake(draft, &spec)
-        .into_iter()
-        .chain([old])
-        .map(access);
-    let is_safe = earlier.all(|it| it.losses(&like_old).is_empty())
-        && stated.losses(&new).is_empty()
-        && old.spec.any_label(MODE) != Some("audit")
-        && super::inheritance::foreign_restrictions(draft, &spec).is_empty()
-        && labels::idle_restrictions(draft, &spec).is_empty()
-        && displacements(draft, &spec, |_| true).is_empty();
-    is_safe.then_some(spec)
-}
-
-/// The service that this deploy has pruned, and that is most like the new one, unless several are.
-fn pruned_predecessor<'a>(
-    draft: &'a Draft,
-    spec: &ServiceSpec,
-    client_age: Option<Duration>,
-) -> Option<&'a PrunedService> {
-    let history = draft.named::<StackHistory>(stack_of(&spec.labels)?)?;
-    let likeness = |it: &PrunedService| {
-        (
-            shares_port(&it.spec, spec),
-            it.spec.task.process.program() == spec.task.process.program(),
-        )
-    };
-    let mut pruned = Vec::from_iter(history.removed_services.iter().filter(|it| {
-        it.spec.name != spec.name
-            && has_same_program(&it.spec, spec)
-            && draft.time().since(it.time) <= prune_window(client_age)
-    }));
-    let best = pruned.iter().map(|it| likeness(it)).max()?;
-    pruned.retain(|it| likeness(it) == best);
-    pruned.pop().filter(|_| pruned.is_empty())
-}
-
-/// A warning of a list that has only the former name of a client.
-fn lost_server(state: &State, stack: &str, spec: &ServiceSpec) -> Option<String> {
-    let history = state
-        .named::<StackHistory>(stack)
-        .filter(|_| removed_namesake(state, spec).is_none())?;
-    let removed = history.removed_services.iter().map(|it| &it.spec);
-    removed
-        .filter(|it| has_same_program(it, spec))
-        .find_map(|old| {
-            let mut lists = foreign_lists(state, stack).into_iter();
-            let (owner, _) =
-                lists.find(|(_, rules)| names_client(rules, old) && !names_client(rules, spec))?;
-            Some(format!(
-                "{FROM} of {owner} admits the earlier {}, and not {}",
-                old.name, spec.name
-            ))
+    window: Duration,
+) -> Option<String> {
+    let is_recent = |time| draft.time().since(time) <= window;
+    let namesake = removed_namesake(draft, spec);
+    let history = draft
+        .named::<StackHistory>(stack_of(&spec.labels)?)
+        .filter(|_| !namesake.is_some_and(|it| is_recent(it.time)))?;
+    let pruned = history
+        .removed_services
+        .iter()
+        .filter(|it| is_recent(it.time));
+    let (alike, mut others): (Vec<_>, Vec<_>) =
+        pruned.partition(|it| has_same_program(&it.spec, spec));
+    let members = stack_members::<Service>(draft, &history.name);
+    others.retain(|old| {
+        alike.is_empty()
+            && !members
+                .iter()
+                .any(|it| is_recent(it.meta.created) && has_same_program(&it.spec, &old.spec))
+    });
+    alike.into_iter().chain(others).find_map(|old| {
+        difference(old, new).or_else(|| {
+            outdated_list(draft, &history.name, &old.spec, spec)
+                .filter(|_| namesake.is_some() || !has_same_program(&old.spec, spec))
         })
+    })
+}
+
+/// A warning of a list that has only the former name of a client: that of a removed service, or of one of the `present`.
+fn lost_server<'a>(
+    state: &'a State,
+    stack: &str,
+    spec: &ServiceSpec,
+    present: impl Iterator<Item = &'a ServiceSpec>,
+) -> Option<String> {
+    let removed = state
+        .all::<StackHistory>()
+        .flat_map(|it| &it.removed_services)
+        .map(|it| &it.spec);
+    let removed = removed.filter(|old| {
+        has_same_program(old, spec)
+            && (stack_of(&old.labels) == Some(stack) || key(old) == key(spec))
+    });
+    let warning = removed
+        .chain(present)
+        .find_map(|old| outdated_list(state, stack, old, spec));
+    warning.filter(|_| removed_namesake(state, spec).is_none())
+}
+
+fn outdated_list(
+    state: &State,
+    stack: &str,
+    old: &ServiceSpec,
+    spec: &ServiceSpec,
+) -> Option<String> {
+    let mut lists = foreign_lists(state, stack).into_iter();
+    let (owner, _) =
+        lists.find(|(_, rules)| names_client(rules, old) && !names_client(rules, spec))?;
+    Some(format!(
+        "{FROM} of {owner} admits the earlier {}, and not {}",
+        old.name, spec.name
+    ))
 }
 
 /// The restrictions that a new service lacks, against the removed one with its name, or else any that it may be a rename of.
@@ -149,8 +197,7 @@ pub(super) fn warning(state: &State, new: &Access<'_>, spec: &ServiceSpec) -> Op
             .flat_map(|it| &it.removed_services)
     };
     if let Some(old) = removed_namesake(state, spec) {
-        return describe(&old.spec, access(old).losses(new))
-            .or_else(|| access(old).dropped_rules(new));
+        return difference(old, new);
     }
     let mut candidates = all().filter(|PrunedService { spec: old, .. }| {
         has_same_program(old, spec)
@@ -160,8 +207,24 @@ pub(super) fn warning(state: &State, new: &Access<'_>, spec: &ServiceSpec) -> Op
         let mut losses = access(old).losses(new);
         // The rules of another stack name other services.
         losses.retain(|it| !it.is_partial || is_own(&old.spec));
-        describe(&old.spec, losses)
+        describe(&old.spec, losses).and_then(|it| {
+            if is_own(&old.spec) {
+                difference(old, new)
+            } else {
+                Some(it)
+            }
+        })
     })
+}
+
+/// The traffic that a successor admits in addition, and that it refuses.
+fn difference(old: &PrunedService, new: &Access<'_>) -> Option<String> {
+    let before = access(old);
+    let all = describe(&old.spec, before.losses(new))
+        .into_iter()
+        .chain(before.dropped_rules(new))
+        .chain(before.replaced_clients(new, true));
+    Some(Vec::from_iter(all).join("; ")).filter(|it| !it.is_empty())
 }
 
 fn shares_port(one: &ServiceSpec, other: &ServiceSpec) -> bool {

@@ -27,16 +27,13 @@ const PRUNE_GAP: Duration = Duration::from_secs(60);
 /// was changed without a gap before this one, and within the `client_age`, where that is known.
 ///
 /// # Errors
-/// When both would write the same data, or the client has just removed the other one, whose unnamed volumes stay.
+/// When both would write the same data.
 pub fn check_successor(
     draft: &Draft,
     spec: &ServiceSpec,
     client_age: Option<Duration>,
 ) -> Result<(), CommandError> {
     let stack = stack_of(&spec.labels).filter(|_| !spec.docker.is_empty());
-    if let Some(stack) = stack {
-        check_pruned(draft, (stack, spec), prune_window(client_age))?;
-    }
     let stack =
         stack.filter(|_| mounts(&spec.task).next().is_some() && !has_many_writers(&spec.labels));
     let members = stack
@@ -74,18 +71,20 @@ pub fn check_successor(
 }
 
 /// The time in which a client of this age may have pruned services.
-pub(super) fn prune_window(client_age: Option<Duration>) -> Duration {
+#[must_use]
+pub fn prune_window(client_age: Option<Duration>) -> Duration {
     client_age.unwrap_or(GAP).min(PRUNE_GAP)
 }
 
-fn check_pruned(
+/// A warning if the client has just removed a service with the same program, whose unnamed volumes stay.
+pub(super) fn left_files(
     draft: &Draft,
     (stack, spec): (&str, &ServiceSpec),
     within: Duration,
-) -> Result<(), StackRefusal> {
+) -> Option<String> {
     let mut removed = draft.all::<Volume>().filter_map(|it| it.left_by.as_ref());
     if removed.any(|it| it.name == spec.name.as_str() && draft.time().since(it.time) <= within) {
-        return Ok(());
+        return None;
     }
     for volume in draft.all::<Volume>() {
         if let Some(old) = &volume.left_by
@@ -98,19 +97,17 @@ fn check_pruned(
                 .is_some_and(|it| Process::is_same_program(&it, &old.program))
             && mounts(&spec.task).all(|it| it.volume_name() != Some(&volume.name))
         {
-            let (old, new) = (old.name.clone(), spec.name.to_string());
-            return Err(StackRefusal::Renamed {
-                old,
-                new,
-                volume: volume.name.clone(),
-            });
+            return Some(format!(
+                "service {} would start without the files of {}, which has run the same program, unless you mount the external volume {}",
+                spec.name, old.name, volume.name
+            ));
         }
     }
-    Ok(())
+    None
 }
 
 /// The data that a spec is new to write beside a service that runs.
-fn common_data(state: &State, spec: &ServiceSpec, old: &Service) -> Option<String> {
+pub(super) fn common_data(state: &State, spec: &ServiceSpec, old: &Service) -> Option<String> {
     let is_done = old.spec.mode.is_job() && !last_run(state, old).iter().any(|it| is_live(it));
     if is_done || !has_tasks(&old.spec) {
         return None;

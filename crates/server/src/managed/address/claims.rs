@@ -8,6 +8,7 @@ use api::FloatingAddress;
 use control::command::AddressReport;
 use dataplane::floating::FloatingError;
 use gossip::floating::{Claim, Offer, Stance};
+use model::edge::Floating;
 use swim::Presence;
 use tokio::time::{Instant, sleep};
 
@@ -126,23 +127,32 @@ impl Claims {
             .offers
             .iter()
             .flat_map(|(node, it)| it.kept_ports.iter().map(|it| (*it, node.clone())));
+        let faulty = self.alive.iter().filter(|it| matches!(&it.1.stance, Stance::Unfit(reason) if ![Floating::DRAINED, Floating::UNMATCHED].contains(&&**reason)));
         AddressReport {
+            unfit: faulty.map(|it| it.0.clone()).collect(),
+            unequal_settings: self.unequal_settings(),
             kept_ports: kept.collect(),
             holders: self.holder_names().into_iter().map(str::to_owned).collect(),
             unconnected: unconnected.map(|it| it.0.clone()).collect(),
         }
     }
 
-    /// A note if a takeover could change the clients that are admitted.
-    pub(super) fn unequal_clients(&self) -> Option<String> {
+    /// A note if a takeover could change the clients that are admitted, or would not be told to a cloud.
+    pub(super) fn unequal_settings(&self) -> Option<String> {
         let (first, offer) = self.offers.first_key_value()?;
-        let (other, _) = self
+        let (other, its) = self
             .offers
             .iter()
-            .find(|it| it.1.clients != offer.clients)?;
-        Some(format!(
-            "{first} and {other} admit different clients by ingress_from: give them one list, or the address a --constraint"
-        ))
+            .find(|it| !it.1.can_replace(offer) || !offer.can_replace(it.1))?;
+        Some(if its.clients == offer.clients {
+            format!(
+                "only one of {first} and {other} has an address_hook: give it to both, or the address a --constraint"
+            )
+        } else {
+            format!(
+                "{first} and {other} admit different clients by ingress_from: give them one list, or the address a --constraint"
+            )
+        })
     }
 
     /// The nodes that were holders when gossip lost them.

@@ -119,7 +119,7 @@ impl Address {
             }
             return Ok(());
         }
-        self.release_hook();
+        self.hook.iter().for_each(Hook::release);
         round.host.release(self.address).await
     }
 }

@@ -1,6 +1,6 @@
 //! Restrictions that commands have added to the services of a stack.
 
-use model::spec::policy::{FROM, TO};
+use model::spec::policy::{FROM, MODE, TO};
 
 use super::others::{newest, revision};
 use super::*;
@@ -86,34 +86,23 @@ fn the_constraint_of_a_takeover_outlives_a_removal_of_its_stack() {
 }
 
 #[test]
-fn a_service_runs_with_the_list_of_the_one_that_its_deploy_has_pruned() {
-    let mut world = confined("none");
+fn a_refused_rename_undoes_its_prune_whatever_the_new_program_is() {
+    let (mut world, mut front) = (confined("none"), spec("front"));
+    front.docker = "{}".into();
+    front.task = crate::testing::with_volumes("front", 1, &[]).task;
+    let pruned = stack_members::<Service>(&world.state, SHOP);
     world.decide(|it| drop(remove_stack_services(it, SHOP)));
     world.decide(|it| {
-        assert_eq!(
-            restricted_successor(it, &spec("front"), None)
-                .unwrap()
-                .labels[TO],
-            "none"
-        )
+        let reasons = refuse_once(it, &front, None).unwrap();
+        assert!(
+            undo_prune(it, &front, reasons, &pruned, None)
+                .to_string()
+                .contains("removal of web is undone")
+        );
     });
-    world.time = world.time.after(Duration::from_secs(3600));
-    world.decide(|it| assert_eq!(restricted_successor(it, &spec("front"), None), None));
-}
-
-#[test]
-fn a_successor_keeps_the_lists_of_its_file() {
-    for list in ["none", "203.0.113.0/24"] {
-        let (mut world, mut front) = (confined("203.0.113.7"), spec("front"));
-        front.labels.insert(TO.to_owned(), list.to_owned());
-        world.decide(|it| drop(remove_stack_services(it, SHOP)));
-        world.decide(|it| {
-            assert_eq!(
-                restricted_successor(it, &front, None).as_ref(),
-                Some(&front)
-            )
-        });
-    }
+    assert_eq!(web(&world).spec, pruned[0].spec);
+    world.decide(|it| drop(remove_stack_services(it, SHOP)));
+    world.decide(|it| assert_eq!(refuse_once(it, &front, None), None));
 }
 
 #[test]
@@ -131,7 +120,11 @@ fn the_lists_of_a_network_and_of_its_members_change_together() {
     wanted.services[0]
         .labels
         .insert(FROM.to_owned(), "api".to_owned());
+    wanted.services[0]
+        .labels
+        .insert(MODE.to_owned(), "audit".to_owned());
     step(&mut world, &wanted, &only("api"));
+    assert_eq!(web(&world).spec.any_label(MODE), Some("audit"));
     assert_eq!(web(&world).spec.any_label(FROM), Some("api"));
 }
 
@@ -159,7 +152,7 @@ fn another_program_on_a_guarded_port_is_refused_once_and_inherits_no_label() {
 }
 
 #[test]
-fn a_renamed_client_runs_and_is_told_of_the_lists_that_lack_it() {
+fn a_renamed_client_is_told_of_the_lists_that_lack_it() {
     let (mut world, mut db, mut front) = (newest(), spec("db"), spec("front"));
     db.labels = [(FROM.to_owned(), "web".to_owned())].into();
     front.docker = "{}".into();
@@ -169,12 +162,8 @@ fn a_renamed_client_runs_and_is_told_of_the_lists_that_lack_it() {
     deploy(&mut world, &revision(vec![spec("web")]));
     world.decide(|it| drop(remove_stack_services(it, SHOP)));
     world.decide(|it| {
-        let refusal = refuse_once(it, &front, None).unwrap().to_string();
+        let refusal = refuse_once(it, &front, None).unwrap();
         assert!(refusal.contains("of db admits the earlier web, and not front"));
-        assert_eq!(
-            restricted_successor(it, &front, None).as_ref(),
-            Some(&front)
-        );
     });
 }
 
@@ -314,7 +303,6 @@ fn a_list_that_its_network_undoes_is_refused_once() {
         assert!(
             refuse_once(it, &db, None)
                 .unwrap()
-                .to_string()
                 .contains("also admits *")
         )
     });

@@ -265,15 +265,10 @@ fn docker_is_told_once_that_a_renamed_service_leaves_its_files() {
     lab.command(|it| command::remove_service(it, db).unwrap());
     lab.pass(2 * SECOND);
     let mut check = |name, age| {
-        lab.command(|it| command::check_successor(it, &by_docker(name), Some(age * SECOND)))
+        lab.command(|it| command::refuse_once(it, &by_docker(name), Some(age * SECOND)))
     };
-    assert!(
-        check("pg", 3)
-            .unwrap_err()
-            .to_string()
-            .contains("without the files of db")
-    );
-    assert_eq!([check("pg", 1), check("db", 3)], [Ok(()), Ok(())]);
+    assert!(check("pg", 3).unwrap().contains("without the files of db"));
+    assert_eq!([check("pg", 1), check("db", 3)], [None, None]);
 }
 
 #[test]
