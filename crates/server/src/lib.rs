@@ -38,6 +38,7 @@ mod readings;
 mod refusal;
 mod relay;
 mod remote;
+mod removals;
 mod routes;
 mod server;
 mod share;

@@ -17,7 +17,6 @@ pub(crate) mod node;
 pub(crate) mod overview;
 mod own_ports;
 pub(crate) mod policy;
-pub(crate) mod removals;
 pub(crate) mod service;
 pub(crate) mod stack;
 mod state_file;

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use crate::Handle;
 use crate::readings::Readings;
 use crate::refusal::Refusal;
+use crate::removals::Removals;
 
 /// A catalog that has readers.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +39,7 @@ pub struct ThisNode {
     pub(crate) catalogs: Arc<Mutex<BTreeMap<CatalogAddresses, SharedCatalog>>>,
     /// Shared by all tabs of the UI and all scrapes of metrics.
     pub(crate) summaries: Arc<Mutex<Summaries>>,
-    pub(crate) removals: Arc<crate::managed::removals::Removals>,
+    pub(crate) removals: Arc<Removals>,
     /// Whether a manager answers from its own state, without a quorum.
     pub(crate) allows_stale: bool,
 }

@@ -166,20 +166,7 @@ impl Holder {
             });
         }
         let leased = self.host.leased();
-        let removed = self
-            .addresses
-            .extract_if(.., |it, _| !wanted.addresses.contains_key(it));
-        self.releasing
-            .retain(|_, it| it.0.elapsed() < hook::TIMEOUT);
-        self.releasing.extend(
-            removed.filter_map(|(address, it)| Some((address, (Instant::now(), it.remove()?)))),
-        );
-        for address in leased
-            .iter()
-            .filter(|it| !wanted.addresses.contains_key(it))
-        {
-            self.host.release(*address).await?;
-        }
+        self.release_removed(wanted).await?;
         let Some((gossip, snapshot)) = gossip else {
             return Ok(());
         };
@@ -244,6 +231,26 @@ impl Holder {
             .send_if_modified(|now| std::mem::replace(now, eligible) != *now);
         self.holders
             .send_if_modified(|now| std::mem::replace(now, all) != *now);
+        Ok(())
+    }
+
+    async fn release_removed(&mut self, wanted: &Wanted) -> Result<(), FloatingError> {
+        let removed = self
+            .addresses
+            .extract_if(.., |it, _| !wanted.addresses.contains_key(it));
+        self.releasing
+            .retain(|_, it| it.0.elapsed() < hook::TIMEOUT);
+        self.releasing.extend(
+            removed.filter_map(|(address, it)| Some((address, (Instant::now(), it.remove()?)))),
+        );
+        for address in self
+            .host
+            .leased()
+            .iter()
+            .filter(|it| !wanted.addresses.contains_key(it))
+        {
+            self.host.release(*address).await?;
+        }
         Ok(())
     }
 

@@ -15,7 +15,7 @@ pub(crate) struct Removals(Mutex<Vec<(Caller, Instant, Arc<Service>)>>);
 
 impl Removals {
     /// Leaves out jobs and services without a running task: a finished migration must not run again.
-    pub(super) fn note(&self, before: &State, id: Id) {
+    pub(crate) fn note(&self, before: &State, id: Id) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let expired = all.partition_point(|it| it.1.elapsed() > prune_window(Some(Duration::MAX)));
         all.drain(..expired);
@@ -29,7 +29,7 @@ impl Removals {
     }
 
     /// Those of the command that a client runs now.
-    pub(super) fn of(&self, caller: &Caller) -> Vec<Arc<Service>> {
+    pub(crate) fn of(&self, caller: &Caller) -> Vec<Arc<Service>> {
         let window = prune_window(caller.age());
         let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let own = all
