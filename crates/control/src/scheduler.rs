@@ -90,7 +90,11 @@ impl Scheduler {
         #[cfg(test)]
         hosts.check(draft);
         for ((is_free, service, generation, _), mut group) in groups {
-            let failures = self.failures.of(service, generation);
+            // In a takeover, tasks fail until their database is up, and each has its files on its own node.
+            let is_moving = draft
+                .get::<Service>(service)
+                .is_some_and(|it| it.spec.is_step_of_move());
+            let failures = self.failures.of(service, generation).filter(|_| !is_moving);
             hosts.select_service(service, draft, failures);
             let unrecorded = self.unrecorded.get(&service).copied();
             if is_free && (unrecorded.is_some() || !claims(draft, &group[0]).is_empty()) {

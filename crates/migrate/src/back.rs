@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::{NodeApi as _, Resource};
 use model::steering::Handover;
 
-use crate::data::other_copies;
+use crate::data::{idle_copies, other_copies};
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::service_of_task;
@@ -53,6 +53,7 @@ impl Migration {
                 self.check_unchanged(group).await?;
                 self.undo(&mut journal, group).await?;
                 (self.report)(format!("{}: runs in the swarm", group.name()));
+                refuse(idle_copies(group, &self.survey().await?))?;
             }
             Ok(())
         })
@@ -145,7 +146,10 @@ impl Migration {
     async fn remove_services(&self, survey: &Survey, group: &Group) -> Result<()> {
         let services = self.services(Side::Netd, group).await?;
         if !services.is_empty() {
-            (self.report)(format!("{}: removing the services from netd", group.name()));
+            (self.report)(format!(
+                "{}: removing the services from netd, with their logs",
+                group.name()
+            ));
         }
         for service in services {
             self.netd.remove(Resource::Service, &service.id).await?;

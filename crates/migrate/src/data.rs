@@ -137,6 +137,36 @@ pub(crate) fn foreign_users(group: &Group, survey: &Survey) -> Vec<String> {
     obstacles.collect()
 }
 
+/// A sentence for each copy of a volume that has no task in the swarm, although its service has enough for all.
+pub(crate) fn idle_copies(group: &Group, survey: &Survey) -> Vec<String> {
+    let mut idle = Vec::new();
+    for (name, member) in &group.services {
+        let nodes = BTreeSet::from_iter(
+            member
+                .volumes
+                .iter()
+                .filter(|it| it.had_files)
+                .map(|it| &it.node),
+        );
+        let busy = Vec::from_iter(survey.tasks(&member.id).map(|it| &it.0.node.name));
+        let left = nodes.iter().filter(|it| {
+            member.replicas.is_some() && busy.len() >= nodes.len() && !busy.contains(it)
+        });
+        idle.extend(left.map(|it| format!("the swarm has put no task of {name} on {it}, which has files of it: run `docker service update --force {name}`")));
+    }
+    idle
+}
+
+/// The directories of the host that a service has: by binds, and by volumes with `o=bind`.
+pub(crate) fn host_paths(spec: &Value, survey: &Survey) -> BTreeSet<String> {
+    let stated = binds(spec).map(|it| text(&it["Source"]).to_owned());
+    survey
+        .members()
+        .flat_map(|it| needed_paths(spec, it.1))
+        .chain(stated)
+        .collect()
+}
+
 pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
     let (spec, tasks) = (&service.spec, Vec::from_iter(survey.tasks(&service.id)));
     let member = Member {
@@ -204,7 +234,9 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
             })
     }) || spec::named_volumes(spec).any(|it| {
         let source = text(&it["Source"]);
-        source.contains(".Node.") || has_replicas && !source.contains(".Task.Slot")
+        let runs = spec["Mode"]["ReplicatedJob"]["MaxConcurrent"].as_u64();
+        source.contains(".Node.")
+            || (has_replicas || runs > Some(1)) && !source.contains(".Task.Slot")
     });
     if !spec::is_global(spec)
         && (is_on_host || has_host_ports || has_loose_copy || binds(spec).next().is_some())

@@ -1,5 +1,6 @@
 //! The steps on a node, which run inside its netd.
 
+mod containers;
 mod facts;
 mod files;
 mod firewall;
@@ -74,6 +75,8 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             };
             json!(blocking("/".into(), missing).await?)
         }
+        Step::ProxiedPorts(it) => json!(containers::proxied_ports(&node, &it).await?),
+        Step::KeepLogs(all) => json!(containers::keep_logs(&node, all).await?),
         Step::Hide(name) => json!(node.rename_unused(&name, files::hide).await?),
         Step::Reveal(name) => json!(node.rename_unused(&name, files::reveal).await?),
         Step::Outdate(name) => json!(node.rename_unused(&name, files::outdate).await?),

@@ -112,6 +112,8 @@ pub(crate) struct Volume {
     pub(crate) has_files: bool,
     /// Whether a move has set files aside as `_data.unused`.
     pub(crate) has_unused_files: bool,
+    /// The target, if its directory is a symbolic link.
+    pub(crate) link: Option<PathBuf>,
     /// The size of a volume that rename(2) cannot move to netd's directory.
     pub(crate) copy_bytes: Option<u64>,
 }

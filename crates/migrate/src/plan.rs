@@ -384,12 +384,8 @@ impl Migration {
                             .blockers
                             .extend(own.and_then(|it| network_conflict(network, &it)));
                     }
-                    for (machine, _) in survey.tasks(&service.id) {
-                        shown
-                            .remarks
-                            .blockers
-                            .extend(self.missing_paths(service, machine).await?);
-                    }
+                    self.examine_tasks(survey, service, &mut shown.remarks)
+                        .await?;
                     self.try_spec(spec::translate(service, survey, member), &mut shown.remarks)
                         .await?;
                 }
@@ -419,6 +415,27 @@ impl Migration {
             });
         }
         Ok(plan)
+    }
+
+    /// The obstacles that only the nodes of a service's tasks can see.
+    async fn examine_tasks(
+        &self,
+        survey: &Survey,
+        service: &Object,
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        for (machine, task) in survey.tasks(&service.id) {
+            remarks
+                .blockers
+                .extend(self.missing_paths(service, machine).await?);
+            if items(&task.ports).iter().any(|it| it["IP"] == "::") {
+                let step = Step::ProxiedPorts(task.clone().into());
+                for port in self.on::<Vec<u64>>(&machine.node, step).await? {
+                    remarks.object(&self.options, "ipv6", format!("its server has only IPv4, so port {port} would refuse IPv6 clients in netd: let it listen on `::`"));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// An obstacle if neither cluster could start another task of a service on a node.

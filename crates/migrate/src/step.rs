@@ -56,6 +56,10 @@ pub(crate) enum Step {
     Declare(api::VolumeSpec),
     /// Returns those of these paths that do not exist.
     Missing(Vec<String>),
+    /// Returns the ports of a container that IPv6 clients reach only by dockerd's proxy.
+    ProxiedPorts(Box<Container>),
+    /// Keeps the logs of containers beyond their removal; returns their directory, if they have any.
+    KeepLogs(Vec<Container>),
     /// Renames the files of an unused volume of dockerd, so that no task can mount it.
     Hide(String),
     /// Undoes that.

@@ -1,6 +1,7 @@
 //! The steps that both directions share: changing services, switching their ports, and waiting for tasks.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use api::cluster::Node;
@@ -241,7 +242,7 @@ impl Migration {
         try_join_all(
             survey
                 .members()
-                .map(|(_, it)| self.hold_volumes(it, &services)),
+                .map(|(_, it)| self.keep_files(it, &services)),
         )
         .await?;
         try_join_all(
@@ -278,16 +279,29 @@ impl Migration {
         .await
     }
 
-    /// The swarm deletes unnamed volumes with their task, unless another container has them. This one never starts.
-    async fn hold_volumes(&self, machine: &Machine, services: &[Object]) -> Result<()> {
+    /// The swarm deletes logs with their task, and unnamed volumes unless another container has them. This one never starts.
+    async fn keep_files(&self, machine: &Machine, services: &[Object]) -> Result<()> {
         let all: Vec<Container> = self
             .dockerd(&machine.node, Call::get("/containers/json?all=1"))
             .await?;
-        for task in all.iter().filter(|it| {
+        let mut tasks = all.clone();
+        tasks.retain(|it| {
             services
                 .iter()
                 .any(|service| it.service() == Some(&service.id))
-        }) {
+        });
+        if !tasks.is_empty()
+            && let Some(path) = self
+                .on::<Option<PathBuf>>(&machine.node, Step::KeepLogs(tasks.clone()))
+                .await?
+        {
+            (self.report)(format!(
+                "{}: the logs of the swarm's tasks stay in {}",
+                machine.node.name,
+                path.display()
+            ));
+        }
+        for task in &tasks {
             let name = format!("netd-migrate.{}", task.name());
             let has_data =
                 |name: &str| task.runs() || machine.volume(name).is_some_and(|it| it.has_files);

@@ -68,7 +68,10 @@ refuses 'would be open in netd' migrate move closed
 start slots --mode global --mount 'src=of-{{.Task.Slot}},dst=/data' web:1
 start reader --replicas 0 --mount "type=bind,src=$(swarm info -f '{{.DockerRootDir}}')/volumes,dst=/all,readonly" web:1
 refuses 'reader binds*slots*has an ID' migrate plan
-swarm service rm on-n1 on-n2 job closed slots reader >/dev/null
+start inner --constraint node.hostname==n1 --publish published=8083,target=80,mode=host \
+    --mount "src=inner,dst=/data,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=$(swarm volume inspect -f '{{.Mountpoint}}' split)" web:1 httpd -f -p 0.0.0.0:80
+eventually refuses 'it binds*split*port 8083 would refuse IPv6' migrate move inner
+swarm service rm inner on-n1 on-n2 job closed slots reader >/dev/null
 echo other | netctl secret create name - >/dev/null
 netctl node update --availability pause n2 >/dev/null
 refuses 'n2 stays "pause"*secret name has other data' migrate prepare
@@ -133,7 +136,9 @@ trap - EXIT
 prints 'from an image' sort -u answers
 
 refuses 'unnamed volume /data/unnamed moves' migrate move db
+in_swarm n2 db sh -c 'echo audited >/proc/1/fd/1'
 migrate move db --ignore unnamed >&2
+grep -r audited swarm/n2/moved-logs >&2
 prints '1 1' sorted inside db cat /data/file /data/unnamed/file
 inside db sh -c 'echo 2 | tee /data/file /data/unnamed/file' >/dev/null
 refuses 'cannot leave (db)' docker node update --availability drain n2

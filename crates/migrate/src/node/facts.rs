@@ -42,6 +42,7 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
                 .filter(|it| it.driver == "local" && it.options.is_empty())
             {
                 volume.has_files = files::has_files(&volume.mountpoint)?;
+                volume.link = volume.mountpoint.read_link().ok();
                 volume.has_unused_files = files::has_files(&files::unused(&volume.mountpoint))?;
                 volume.copy_bytes = files::crosses_mounts(&volume.mountpoint, &own)
                     .then(|| files::size(&volume.mountpoint));

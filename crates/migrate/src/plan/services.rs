@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::Remarks;
-use crate::data::{binds, has_volumes_by_slot, locate, names};
+use crate::data::{binds, has_volumes_by_slot, host_paths, locate, names};
 use crate::journal::Member;
 use crate::objects::{MountPoint, Object, items, list, text};
 use crate::session::Options;
@@ -253,6 +253,9 @@ impl Check<'_> {
             } else if copy.unnamed_at.is_some() && copy.had_files {
                 self.remarks.object(self.options, "unnamed", format!("its unnamed volume {name} moves, and gets a name; after a failed move or `back`, a deploy to the swarm starts with an empty one unless its file states that name"));
             }
+            if let Some(target) = &volume.link {
+                self.remarks.object(self.options, "links", format!("volume {name} is a link to {} on {node}, and its files would leave that directory for good", target.display()));
+            }
             if volume.driver != "local" {
                 self.block(format!(
                     "volume {name} has the driver {}, and netd has no plugins",
@@ -307,8 +310,8 @@ impl Check<'_> {
                 .members()
                 .any(|(_, it)| Path::new(path).starts_with(text(&it.facts.info["DockerRootDir"])))
         };
-        for path in binds(&service.spec)
-            .map(|it| text(&it["Source"]))
+        for path in host_paths(&service.spec, survey)
+            .iter()
             .filter(|it| is_dockers(it))
         {
             self.remarks.object(
@@ -408,8 +411,11 @@ impl Check<'_> {
             .services
             .iter()
             .filter(|it| it.id != self.service.id && !spec::is_parked(&it.spec));
-        let of_services = others
-            .flat_map(|other| binds(&other.spec).map(|it| (other.name(), text(&it["Source"]))));
+        let of_services = others.flat_map(|other| {
+            host_paths(&other.spec, survey)
+                .into_iter()
+                .map(|it| (other.name(), it))
+        });
         let containers = survey
             .containers()
             .map(|it| it.1)
@@ -419,14 +425,14 @@ impl Check<'_> {
                 .mounts
                 .iter()
                 .filter(|it| it.name.is_empty())
-                .map(|it| (other.name(), &*it.source))
+                .map(|it| (other.name(), it.source.clone()))
         });
         let copies = self.member.volumes.iter();
         let volumes = Vec::from_iter(
             copies.filter_map(|it| survey.machine(&it.node).ok()?.volume(&it.source)),
         );
         for (reader, path) in of_services.chain(of_containers).filter(|it| it.1.len() > 1) {
-            let is_reached = |it: &Path| it.starts_with(path) || Path::new(path).starts_with(it);
+            let is_reached = |it: &Path| it.starts_with(&path) || Path::new(&path).starts_with(it);
             if volumes.iter().any(|it| is_reached(&it.mountpoint)) {
                 self.remarks.object(
                     self.options,

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::ServiceSpec;
+
 /// The label of the configs that record a takeover; `true` while the newest is the way back to a swarm.
 pub const JOURNAL_LABEL: &str = "netd.migrate.is-open";
 /// Its label with the [`SwarmClaim`]s at the time of writing, separated by commas.
@@ -10,6 +12,14 @@ pub const IN_SWARM_LABEL: &str = "netd.migrate.in-swarm";
 pub const BORROWED_LABEL: &str = "netd.migrate.borrowed";
 /// The label of a service of a takeover: `false` from its creation, and `true` once its move has ended.
 pub const MOVED_LABEL: &str = "moved-from-swarm";
+
+impl ServiceSpec {
+    /// Whether it is a step of a move, and no release to roll back to.
+    #[must_use]
+    pub fn is_step_of_move(&self) -> bool {
+        self.labels.get(MOVED_LABEL).is_some_and(|it| it == "false")
+    }
+}
 
 /// A name or number that belongs to the swarm, and that netd's services must not take.
 #[derive(Clone, Debug, PartialEq, Eq)]
