@@ -71,6 +71,7 @@ pub(crate) async fn create(
     let of_volumes = check_volumes(agent, spec).await?;
     let (container, mut warnings) = agent.containers.create(spec.clone()).await?;
     warnings.extend(of_volumes);
+    warnings.extend(crate::managed::address::container_warning(agent, spec));
     let created = agent.containers.describe(&container).spec;
     warnings.extend(crate::volume::inner_volumes(spec, &created));
     let mounts = spec.task.container.iter().flat_map(|it| &it.mounts);

@@ -5,6 +5,15 @@ address=${NODE%.*}.50
 netctl address create "$address" --constraint node.hostname==n2 --constraint node.labels.edge!=no >&2
 eventually refuses 'no other node can hold' docker node update --label-add edge=no n2
 refuses 'no other node can hold' on n2 swarm leave
+deploy() {
+    docker stack deploy --prune --resolve-image never -c - shop <<END
+version: "3.8"
+services:
+  $1: {image: "web:1", ports: [{published: 8200, target: 80, mode: $2}], deploy: {replicas: 0, placement: {constraints: [node.hostname==n3]}}}
+END
+}
+deploy old ingress >&2
+refuses 'does not reach shop_new' deploy new host
 netctl address rm "$address" >&2
 
 # Only n1 has the interface.
@@ -25,6 +34,7 @@ is_warned() {
     netctl address move "$address" n1 && netctl address move "$address" n2 2>&1 | grep 'does not reach bare, solo'
 }
 eventually is_warned
+docker create -p 8301:8080 web:1 2>&1 | grep 'only while it is on this node' >&2
 netctl address move "$address" n1 >&2
 refuses 'does not reach bare, solo' docker node update --label-add edge=no n1
 prints n1 docker node update --availability drain n1

@@ -203,8 +203,13 @@ impl Slots {
     ) -> Option<String> {
         let name = &service.name;
         if is_submitted && update_state(service).starts_with("rollback") {
+            let losses = service
+                .update
+                .as_ref()
+                .and_then(|it| it.message.split_once("; "));
+            let losses = losses.map(|it| format!(" ({})", it.1)).unwrap_or_default();
             return Some(format!(
-                "the update of {name} has failed, and managers roll that service back"
+                "the update of {name} has failed, and managers roll that service back{losses}"
             ));
         }
         let policy = &service.spec.task.restart;

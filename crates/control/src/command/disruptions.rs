@@ -25,6 +25,13 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         ));
     }
     warnings.extend(idle_removals(state, &old.spec, spec));
+    if spec.mode.is_job()
+        && old.runs.is_none()
+        && old.spec.task == spec.task
+        && super::changes_access(&old.spec, spec)
+    {
+        warnings.push(format!("job {name} starts again, as after any update"));
+    }
     let running = Vec::from_iter(
         state
             .tasks_of(old.id)

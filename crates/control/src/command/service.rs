@@ -75,7 +75,7 @@ pub fn update_service(
             let previous = before
                 .previous
                 .as_deref()
-                .filter(|it| !super::takeover::is_step(it))
+                .filter(|it| !it.is_step_of_move())
                 .cloned();
             previous.ok_or(CommandError::NoPrevious { service: id })?
         }

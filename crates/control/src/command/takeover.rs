@@ -68,7 +68,7 @@ pub(super) fn check_pins(
     let added = spec
         .labels
         .get(ServiceSpec::ADDED_CONSTRAINTS)
-        .filter(|_| !is_step(spec) && spec.mode.tasks_at_a_time(1) > 0);
+        .filter(|_| !spec.is_step_of_move() && spec.mode.tasks_at_a_time(1) > 0);
     let pin = added.into_iter().flat_map(|it| it.split(',')).find(|it| {
         it.parse()
             .is_ok_and(|it| spec.task.placement.constraints.contains(&it))
@@ -99,11 +99,6 @@ pub(super) fn check_pins(
         .into());
     }
     Ok(())
-}
-
-/// Whether a spec is a step of a move, and no release to roll back to.
-pub(super) fn is_step(spec: &ServiceSpec) -> bool {
-    spec.labels.get(MOVED_LABEL).is_some_and(|it| it == "false")
 }
 
 /// Refuses the removal of a journal that a stack needs for its return.

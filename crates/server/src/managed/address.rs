@@ -75,6 +75,20 @@ pub(super) fn reach_warnings(agent: &Handle, state: &State, specs: &[ServiceSpec
         .collect()
 }
 
+/// A warning for a new container with a public port, if an address may come to this node, or leave it.
+pub(crate) fn container_warning(agent: &Handle, spec: &api::ContainerSpec) -> Option<String> {
+    spec.ports
+        .iter()
+        .find(|it| it.address.is_none_or(|it| !it.is_loopback()))?;
+    let addresses = agent.containers.assigned().get().edge().addresses;
+    let (address, _) = addresses.iter().find(|(address, it)| {
+        it.exclusion.is_none() && Claims::of(agent, **address).has_several_nodes()
+    })?;
+    Some(format!(
+        "address {address} reaches this container only while it is on this node, which a drain or a restart of netd may end: use a service, or an address with a --constraint"
+    ))
+}
+
 /// Refuses the leave of a node that the rest of its cluster needs for an address.
 pub(super) fn check_leave(agent: &Handle) -> Result<(), Refusal> {
     let own = agent.state.borrow().node.to_string();

@@ -46,15 +46,18 @@ fn named<'a>(state: &'a State, text: &str) -> Option<&'a Arc<control::Task>> {
     (name(state, found) == slot).then_some(found)
 }
 
-/// The newest task of the slot with this name: `web.1`.
+/// The running or else the newest task of the slot with this name: `web.1`.
 fn newest<'a>(state: &'a State, text: &str) -> Option<&'a Arc<control::Task>> {
     let service = state
         .find::<control::Service>(text.rsplit_once('.')?.0)
         .ok()?;
     let tasks = state.tasks_of(service.id);
-    tasks
-        .filter(|it| name(state, it) == text)
-        .max_by_key(|it| it.meta.created)
+    tasks.filter(|it| name(state, it) == text).max_by_key(|it| {
+        (
+            it.status.state == control::TaskState::Running,
+            it.meta.created,
+        )
+    })
 }
 
 /// Its service and slot: `web.1`.

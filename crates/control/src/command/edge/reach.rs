@@ -45,7 +45,12 @@ fn all(
     let changes = addresses.filter_map(|(address, it)| {
         change(
             state,
-            spec,
+            (
+                state
+                    .named::<Service>(spec.name.as_str())
+                    .map(|it| &it.spec),
+                spec,
+            ),
             (*address, it),
             reports.get(address).unwrap_or(&unknown),
         )
@@ -53,9 +58,26 @@ fn all(
     changes.collect()
 }
 
+/// The first warning for a new service that takes the place of a removed one.
+pub(in crate::command) fn succession(
+    state: &State,
+    old: &ServiceSpec,
+    spec: &ServiceSpec,
+) -> Option<String> {
+    let mut addresses = state.all::<Edge>().flat_map(|it| &it.addresses);
+    addresses.find_map(|(address, it)| {
+        change(
+            state,
+            (Some(old), spec),
+            (*address, it),
+            &AddressReport::default(),
+        )
+    })
+}
+
 fn change(
     state: &State,
-    spec: &ServiceSpec,
+    (before, spec): (Option<&ServiceSpec>, &ServiceSpec),
     (address, floating): (IpAddr, &FloatingAddress),
     report: &AddressReport,
 ) -> Option<String> {
@@ -84,7 +106,6 @@ fn change(
         .filter(|it| it.is_wanted())
         .filter_map(|it| it.node)
         .any(|it| report.holders.contains(&state.node_name(it)));
-    let before = now.map(|it| &it.spec);
     let has_answered = before.is_some_and(|it| answers(it) || is_meshed(it));
     let known = BTreeSet::from_iter(before.into_iter().flat_map(ServiceSpec::public_host_ports));
     // A list leaves a new service out on purpose.
@@ -96,9 +117,10 @@ fn change(
     let missed = port_names(ports.iter().filter(is_missed).take(ForwardedPorts::MAX)).join(", ");
     let withheld = report.kept_ports.iter().find(|it| ports.contains(it.0));
     if is_on_host(spec) {
-        (has_answered || may_leave_holder).then(|| {
-            format!("{name} answers on address {address} only while it runs on the holder")
-        })
+        (has_answered
+            || may_leave_holder
+            || before.is_none() && !spec.mode.is_global() && reaches(spec))
+        .then(|| format!("{name} answers on address {address} only while it runs on the holder"))
     } else if !missed.is_empty() {
         Some(format!(
             "address {address} does not forward {missed} to {name} on other nodes: see `netctl address update {address} --forward`"

@@ -6,7 +6,6 @@ use model::spec::{Mode, PublishSpec, ServiceSpec, Source};
 use super::records::{history_of, note_removal, removed_namesake};
 use super::{HOLDS_SINCE, stack_members};
 use crate::command::access::{Access, has_same_number, has_same_target};
-use crate::command::takeover::is_step;
 use crate::draft::Draft;
 use crate::object::{Service, StackHistory, stack_of};
 use crate::state::State;
@@ -47,7 +46,7 @@ pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
     if let Some(now) = state.named::<Service>(spec.name.as_str()) {
         pin_ports(spec, now);
         kept = keep_added_constraints(spec, &now.spec);
-    } else if let Some(old) = moved_predecessor(state, spec).filter(|_| !is_step(spec)) {
+    } else if let Some(old) = moved_predecessor(state, spec).filter(|_| !spec.is_step_of_move()) {
         kept = keep_added_constraints(spec, old);
     }
     let stated = spec.endpoint.ports.clone();

@@ -59,30 +59,28 @@ impl Transition<'_> {
             else {
                 continue;
             };
-            let (labels, mut networks) =
-                ([policy::FROM, policy::MODE], now.spec.task.networks.iter());
-            if labels
-                .iter()
-                .all(|it| wanted.any_label(it) == now.spec.any_label(it))
-                || now.spec.mode.is_job()
-                || networks.all(|it| list(before, it.network) == list(&self.draft, it.network))
+            let is_due = |spec: &ServiceSpec| {
+                let mut networks = spec.task.networks.iter();
+                [policy::FROM, policy::MODE]
+                    .iter()
+                    .any(|it| wanted.any_label(it) != spec.any_label(it))
+                    && !spec.mode.is_job()
+                    && networks.any(|it| list(before, it.network) != list(&self.draft, it.network))
+            };
+            if is_due(&now.spec) {
+                let spec = with_lists_of(wanted, &now.spec);
+                self.warn_of_restrictions(&[&spec]);
+                self.put(Some(&now), spec)?;
+            } else if let Some(previous) = now
+                .previous
+                .as_ref()
+                .filter(|it| is_due(it) && it.task != now.spec.task)
             {
-                continue;
+                // A rollback of its release leaves the network as it is.
+                let previous = Some(Box::new(with_lists_of(wanted, previous)));
+                self.draft
+                    .change(now.id, |it: &mut Service| it.previous = previous);
             }
-            let mut spec = now.spec.clone();
-            // The end of an audit would enforce the old list of destinations.
-            let destinations =
-                (now.spec.any_label(policy::MODE) == Some("audit")).then_some(policy::TO);
-            for name in labels.into_iter().chain(destinations) {
-                spec.labels.remove(name);
-                spec.labels.extend(
-                    wanted
-                        .any_label(name)
-                        .map(|it| (name.to_owned(), it.to_owned())),
-                );
-            }
-            self.warn_of_restrictions(&[&spec]);
-            self.put(Some(&now), spec)?;
         }
         Ok(())
     }
@@ -179,6 +177,21 @@ impl Transition<'_> {
             }
         }
     }
+}
+
+/// A spec with the `wanted` clients and mode. The end of an audit needs the destinations, too.
+fn with_lists_of(wanted: &ServiceSpec, spec: &ServiceSpec) -> ServiceSpec {
+    let destinations = (spec.any_label(policy::MODE) == Some("audit")).then_some(policy::TO);
+    let mut spec = spec.clone();
+    for name in [policy::FROM, policy::MODE].into_iter().chain(destinations) {
+        spec.labels.remove(name);
+        spec.labels.extend(
+            wanted
+                .any_label(name)
+                .map(|it| (name.to_owned(), it.to_owned())),
+        );
+    }
+    spec
 }
 
 /// The networks of services.

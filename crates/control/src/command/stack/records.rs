@@ -8,14 +8,14 @@ use super::stack_members;
 use crate::command::access::Access;
 use crate::command::policy::{foreign_lists, names_client};
 use crate::draft::Draft;
-use crate::object::{Network, PrunedService, Service, StackHistory, stack_of};
+use crate::object::{Edge, Network, PrunedService, Service, StackHistory, stack_of};
 use crate::state::State;
 use crate::volumes::claim::written_paths;
 
 /// Maximum records of a stack; the oldest go first.
 const MAX_RECORDS: usize = 256;
 
-/// Records a service that is removed from a stack that has restrictions or is named in some, or that a takeover has tied to a node. An open one must not pass for the successor of another.
+/// Records a service that is removed from a stack that has restrictions or is named in some, that a floating address may serve, or that a takeover has tied to a node. An open one must not pass for the successor of another.
 pub(super) fn note_removal(draft: &mut Draft, stack: &str, spec: &ServiceSpec) {
     let has_records = draft
         .named::<StackHistory>(stack)
@@ -26,7 +26,10 @@ pub(super) fn note_removal(draft: &mut Draft, stack: &str, spec: &ServiceSpec) {
             .iter()
             .any(|(_, rules)| members.iter().any(|it| names_client(rules, &it.spec)))
     };
+    let may_be_on_address =
+        !spec.endpoint.ports.is_empty() && draft.all::<Edge>().any(|it| !it.addresses.is_empty());
     if !has_records
+        && !may_be_on_address
         && !spec.labels.contains_key(ServiceSpec::ADDED_CONSTRAINTS)
         && !members
             .iter()

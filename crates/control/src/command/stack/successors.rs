@@ -11,8 +11,8 @@ use super::writers::{common_data, left_files, prune_window};
 use super::{HOLDS_SINCE, StackRefusal, stack_members};
 use crate::command::access::{Access, Loss, has_same_number};
 use crate::command::edge::ports::displacements;
+use crate::command::edge::reach::succession;
 use crate::command::policy::{foreign_lists, names_client, wider_networks};
-use crate::command::takeover::is_step;
 use crate::command::{CommandError, create_service, labels};
 use crate::draft::Draft;
 use crate::object::{PrunedService, Service, StackHistory, UnnamedVolumes, stack_of};
@@ -70,8 +70,9 @@ pub fn refuse_once(
     spec: &ServiceSpec,
     client_age: Option<Duration>,
 ) -> Option<String> {
-    let stack = stack_of(&spec.labels)
-        .filter(|_| !spec.docker.is_empty() && !is_step(spec) && draft.format() >= HOLDS_SINCE)?;
+    let stack = stack_of(&spec.labels).filter(|_| {
+        !spec.docker.is_empty() && !spec.is_step_of_move() && draft.format() >= HOLDS_SINCE
+    })?;
     let is_earlier = |it: &Service| {
         stack_of(&it.spec.labels) != Some(stack)
             || draft.time().since(it.meta.created) > prune_window(client_age)
@@ -109,6 +110,7 @@ pub fn refuse_once(
             originals.map(|it| &it.spec),
         ))
         .chain(super::inheritance::foreign_restrictions(draft, spec))
+        .chain(lost_address(draft, spec))
         .chain(displacements(draft, spec, is_earlier));
     let reasons = Some(Vec::from_iter(reasons).join("; ")).filter(|it| !it.is_empty())?;
     let mut history = history_of(draft, stack);
@@ -171,6 +173,17 @@ fn lost_server<'a>(
         .chain(present)
         .find_map(|old| outdated_list(state, stack, old, spec));
     warning.filter(|_| removed_namesake(state, spec).is_none())
+}
+
+/// A warning of an address that has served a removed service with this name or one of its ports otherwise.
+fn lost_address(state: &State, spec: &ServiceSpec) -> Option<String> {
+    let removed = state
+        .all::<StackHistory>()
+        .flat_map(|it| &it.removed_services);
+    let old = removed
+        .filter(|it| it.spec.name == spec.name || shares_port(&it.spec, spec))
+        .max_by_key(|it| (it.spec.name == spec.name, it.time))?;
+    succession(state, &old.spec, spec)
 }
 
 fn outdated_list(

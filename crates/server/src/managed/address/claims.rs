@@ -176,6 +176,10 @@ impl Claims {
         faults
     }
 
+    pub(super) fn has_several_nodes(&self) -> bool {
+        self.offers.len() > 1
+    }
+
     pub(super) fn awaits_hook(&self) -> bool {
         self.holders()
             .any(|it| matches!(&it.stance, Stance::Holder(text) if text == Stance::HOOK_RUNS))

@@ -307,3 +307,21 @@ fn a_list_that_its_network_undoes_is_refused_once() {
         )
     });
 }
+
+#[test]
+fn the_rollback_of_a_member_fits_the_new_list_of_its_network() {
+    let (mut world, mut wanted) = (newest(), shop("b"));
+    deploy(&mut world, &shop("a"));
+    wanted.networks[0]
+        .spec
+        .driver_options
+        .insert(FROM.to_owned(), "none".to_owned());
+    wanted.services[0]
+        .labels
+        .insert(FROM.to_owned(), "api".to_owned());
+    step(&mut world, &wanted, &only("web"));
+    assert_eq!(
+        web(&world).previous.as_ref().unwrap().any_label(FROM),
+        Some("api")
+    );
+}
