@@ -75,7 +75,10 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             };
             json!(blocking("/".into(), missing).await?)
         }
-        Step::ProxiedPorts(it) => json!(containers::proxied_ports(&node, &it).await?),
+        Step::ProxiedPorts(it) => {
+            let ports = move |proc: &Path| containers::proxied_ports(proc, &it);
+            json!(blocking("/proc".into(), ports).await?)
+        }
         Step::KeepLogs(all) => json!(containers::keep_logs(&node, all).await?),
         Step::Hide(name) => json!(node.rename_unused(&name, files::hide).await?),
         Step::Reveal(name) => json!(node.rename_unused(&name, files::reveal).await?),

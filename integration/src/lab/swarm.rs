@@ -139,11 +139,12 @@ impl Lab {
             self.dockerd_socket("{name}"),
         ]
         .map(|it| it.display().to_string());
+        // The shop listens only on IPv4, which its clients in a lab use.
         command::run(
             "sh",
             &[
                 "-c",
-                r#""$0" --socket "$1" migrate --docker-socket "$2" $3 2>&1"#,
+                r#""$0" --socket "$1" migrate --docker-socket "$2" $3 --ignore ipv6 2>&1"#,
                 &netctl,
                 &socket,
                 &dockerd,

@@ -9,7 +9,7 @@ use crate::clients::run_in_lab;
 /// Kills `netctl migrate` when it reports a step. Waiting for a line that never comes is an error.
 fn interrupt(lab: &Lab, args: &str, step: &str) -> Result<()> {
     let script = format!(
-        r#"rm -f progress; mkfifo progress; $netctl migrate --docker-socket $PWD/'swarm/{{name}}.sock' --force {args} 2>progress &
+        r#"rm -f progress; mkfifo progress; $netctl migrate --docker-socket $PWD/'swarm/{{name}}.sock' --force {args} --ignore ipv6 2>progress &
         sed -u -e 'w /dev/stderr' -e '/{step}/q' progress | grep '{step}'; sleep 0.05; kill -KILL $! || true"#
     );
     super::run_in(lab, &script).map(drop)

@@ -7,32 +7,33 @@ use serde_json::Value;
 
 use super::{Daemons, blocking};
 use crate::engine::Call;
-use crate::error::{Result, found};
+use crate::error::Result;
 use crate::objects::{Container, items, text};
 
 /// The published ports at which dockerd's proxy passes IPv6 clients on to a server without IPv6.
-pub(super) async fn proxied_ports(node: &Daemons<'_>, container: &Container) -> Result<Vec<u64>> {
-    let inspect = Call::get(format!("/containers/{}/json", container.id));
-    let details: Value = found(inspect.to(&node.dockerd).await)?.unwrap_or_default();
-    // A kernel without IPv6 lacks these files.
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    let has_global_address = read("/proc/self/net/if_inet6")
+pub(super) fn proxied_ports(proc: &Path, container: &Container) -> io::Result<Vec<u64>> {
+    // Processes end, and a kernel without IPv6 lacks its files.
+    let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
+    let has_global_address = read(proc.join("self/net/if_inet6"))
         .lines()
         .any(|it| it.split_whitespace().nth(3) == Some("00"));
+    // dockerd's numbers of processes may be those of another namespace.
+    let mut processes = fs::read_dir(proc)?.flatten().map(|it| it.path());
+    let Some(process) =
+        processes.find(|it| has_global_address && read(it.join("cgroup")).contains(&container.id))
+    else {
+        return Ok(Vec::new());
+    };
     let is_bound = |port: &Value, family: &str| {
-        let table = read(&format!(
-            "/proc/{}/net/{}{family}",
-            details["State"]["Pid"],
-            text(&port["Type"])
-        ));
+        let table = read(process.join(format!("net/{}{family}", text(&port["Type"]))));
         table.contains(&format!(
             "00000000:{:04X} 0000",
             port["PrivatePort"].as_u64().unwrap_or(0)
         ))
     };
-    let proxied = items(&container.ports).iter().filter(|it| {
-        has_global_address && it["IP"] == "::" && is_bound(it, "") && !is_bound(it, "6")
-    });
+    let proxied = items(&container.ports)
+        .iter()
+        .filter(|it| it["IP"] == "::" && is_bound(it, "") && !is_bound(it, "6"));
     Ok(proxied.filter_map(|it| it["PublicPort"].as_u64()).collect())
 }
 
