@@ -62,3 +62,10 @@ netctl stack deploy -c external.yml guest 2>&1 | grep 'netd.allow.from.*the netw
 docker network create -d overlay -o com.docker.network.bridge.enable_icc=false apart >&2
 netctl network update --allow-from-rm none apart >&2
 prints '' docker network inspect -f '{{index .Options "com.docker.network.bridge.enable_icc"}}' apart
+
+# An automatic port stays one when a restriction names its number.
+create auto --replicas 0 --publish 8080 web:1
+eventually prints 30000 service auto '{{(index .Endpoint.Ports 0).PublishedPort}}'
+for from in 192.0.2.7 any; do netctl service update -d --publish-add published=30000,target=8080,from=$from auto &>said; done
+prints '*open to all*' cat said
+prints 0 service auto '{{range .Spec.EndpointSpec.Ports}}{{.PublishedPort}}{{end}}'

@@ -260,6 +260,9 @@ pub(crate) struct Update {
     pub(crate) with_registry_auth: bool,
     #[command(flatten)]
     pub(crate) detach: Detach,
+    /// The service's present ports, with their numbers.
+    #[arg(skip)]
+    pub(crate) allocated: Vec<api::cluster::ServicePort>,
     /// Task command and arguments [default: unchanged]
     #[arg(trailing_var_arg = true, value_name = "COMMAND")]
     command: Vec<String>,
@@ -294,7 +297,7 @@ impl Update {
                         .then(|| format!("{option} does not lift the label {label}")),
                 );
             }
-            ports.add_to(&mut spec.ports);
+            ports.add_to(&mut spec.ports, &self.allocated);
         }
         let task = &mut spec.task;
         let networks = (self.network_add, self.network_rm);

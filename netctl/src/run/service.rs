@@ -68,7 +68,10 @@ pub(super) async fn execute(
             accepted(client.restart_service(&name).await?),
         ),
         ServiceVerb::Create(it) => (it.detach, Goal::NewSpec, create(client, *it).await?),
-        ServiceVerb::Update(it) => (it.detach, Goal::NewSpec, update(client, &it).await?),
+        ServiceVerb::Update(it) => match update(client, &it).await? {
+            (id, true) => return say(&[id], out),
+            (id, false) => (it.detach, Goal::NewSpec, id),
+        },
         ServiceVerb::Rollback { name, detach } => (
             detach,
             Goal::Rollback,
@@ -136,9 +139,9 @@ async fn create(client: &Client, args: Create) -> Result<String, ClientError> {
     client.create_service(&spec).await.map(accepted)
 }
 
-/// Returns the ID of the service.
-async fn update(client: &Client, update: &Update) -> Result<String, ClientError> {
-    let mut warnings = Vec::new();
+/// Returns the ID of the service, and whether an earlier update stays paused, as after a change of restrictions.
+async fn update(client: &Client, update: &Update) -> Result<(String, bool), ClientError> {
+    let (mut warnings, mut pause) = (Vec::new(), None);
     let answer = conflict::retry(async || {
         warnings.clear();
         let service = client.service(&update.name).await?;
@@ -149,7 +152,12 @@ async fn update(client: &Client, update: &Update) -> Result<String, ClientError>
                 .take_if(|_| cluster.is_some_and(|it| it.format < OUTDATED_FORM_SINCE));
         }
         let before = spec.task.container.as_ref().map(|it| it.image.clone());
-        warnings = update.clone().apply(&mut spec);
+        let (mut options, mode) = (update.clone(), spec.mode);
+        options.allocated = service.ports;
+        warnings = options.apply(&mut spec);
+        pause = service
+            .update
+            .filter(|it| it.state.ends_with("paused") && spec.mode == mode);
         if update.with_registry_auth {
             add_login(&mut spec);
         }
@@ -161,7 +169,9 @@ async fn update(client: &Client, update: &Update) -> Result<String, ClientError>
     });
     let answer = answer.await;
     warn(&warnings);
-    answer.map(accepted)
+    let id = accepted(answer?);
+    let stays_paused = pause.is_some() && client.service(&id).await?.update == pause;
+    Ok((id, stays_paused))
 }
 
 /// Prints the managers' warnings about a service, and returns its ID.

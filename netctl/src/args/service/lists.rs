@@ -3,7 +3,7 @@
 use std::{env, fmt};
 
 use api::ContainerPort;
-use api::cluster::Publish;
+use api::cluster::{Publish, ServicePort};
 
 use crate::args::value::{change_port, ingress_port, publish};
 
@@ -50,14 +50,25 @@ impl StatedPorts {
         })
     }
 
-    /// A port that exists keeps the options that are not stated.
-    pub(super) fn add_to(self, all: &mut Vec<Publish>) {
+    /// A port that exists keeps the options that are not stated. A restriction may name an automatic one by its `allocated` number.
+    pub(super) fn add_to(self, all: &mut Vec<Publish>, allocated: &[ServicePort]) {
         let key = |it: &Publish| (it.port, it.target, it.protocol, it.mode);
+        let restricts = ["from=", "rate="].iter().any(|it| self.text.contains(it));
         for port in self.ports.0 {
-            match all.iter_mut().find(|it| key(it) == key(&port)) {
+            let is_allocated = allocated
+                .iter()
+                .any(|it| (Some(it.port), it.target, it.protocol, it.mode) == key(&port));
+            let automatic = (None, port.target, port.protocol, port.mode);
+            let position = |wanted| all.iter().position(|it| key(it) == wanted);
+            let known =
+                position(key(&port)).or(position(automatic).filter(|_| restricts && is_allocated));
+            match known.map(|it| &mut all[it]) {
                 Some(known) if self.text.contains('=') => {
-                    *known = change_port(known.clone(), &self.text)
-                        .expect("the text has been read before")
+                    *known = Publish {
+                        port: known.port,
+                        ..change_port(known.clone(), &self.text)
+                            .expect("the text has been read before")
+                    }
                 }
                 Some(_) => {}
                 None => all.push(port),
