@@ -38,6 +38,11 @@ fn dockerode_works() -> Result<()> {
 }
 
 #[test]
+fn the_first_task_of_a_network_on_its_node_finds_its_names() -> Result<()> {
+    run("names")
+}
+
+#[test]
 fn prometheus_discovers_tasks_services_and_nodes() -> Result<()> {
     run("prometheus")
 }

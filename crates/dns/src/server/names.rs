@@ -31,8 +31,6 @@ pub struct Names {
     holder: holder::Client,
     /// Copies of new sockets, for the holder as soon as the kernel knows the task.
     fresh: Held,
-    /// The start of their servers. A task may ask before its pass has ended, when a network that is new here has no names yet.
-    deferred: Vec<ServerCommand>,
     /// Index of the applied topology.
     current: Option<Arc<Index>>,
     /// Index of the topology being applied.
@@ -83,7 +81,6 @@ impl Names {
             served: BTreeMap::new(),
             holder,
             fresh: Held::default(),
-            deferred: Vec::new(),
             current: None,
             coming: None,
             problems: Vec::new(),
@@ -93,7 +90,6 @@ impl Names {
     /// Takes another name for this node. Its tasks are served anew: they are known by it.
     pub fn rename(&mut self, node: &NodeName) {
         self.node = node.clone();
-        self.deferred.clear();
         for (namespace, _) in std::mem::take(&mut self.served) {
             self.submit(ServerCommand::Leave(namespace));
         }
@@ -149,9 +145,6 @@ impl Names {
         let coming = self.coming.take().filter(|_| has_changed);
         self.current = coming.or_else(|| self.current.take());
         self.said.send_replace(self.current.clone());
-        for command in std::mem::take(&mut self.deferred) {
-            self.submit(command);
-        }
         let Some(current) = &self.current else { return };
         let tasks = &current.topology().tasks;
         let is_over = |namespace: &PathBuf| {
@@ -207,8 +200,7 @@ impl Names {
                 let served = Served { resolver, identity };
                 self.served.insert(task.namespace.clone(), served);
                 self.fresh.insert(task.namespace.clone(), copy);
-                self.deferred
-                    .push(ServerCommand::Serve(task.clone(), sockets));
+                self.submit(ServerCommand::Serve(task.clone(), sockets));
             }
             Err(error) => {
                 let namespace = task.namespace.display();

@@ -47,6 +47,14 @@ impl State {
         self.applied.is_none() && self.problems.is_empty() && self.failure.is_empty()
     }
 
+    /// Whether a pass has ended with the task of this namespace.
+    pub(crate) fn has_task(&self, namespace: impl Into<PathBuf>) -> bool {
+        let (node, namespace) = (self.node.clone(), namespace.into());
+        self.topology
+            .as_ref()
+            .is_some_and(|it| it.tasks.contains_key(&topology::TaskId { node, namespace }))
+    }
+
     /// Why a workload may still lack its network.
     pub fn reason_for_delay(&self) -> &str {
         match self.problems.first() {

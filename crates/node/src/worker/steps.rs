@@ -117,8 +117,11 @@ impl Steps for TaskSteps {
         let is_connected = || {
             let addresses = addresses();
             let has_network = !addresses.is_empty() || self.host.live.is_none();
+            // A pass gives it its addresses before its name server and its VIPs.
+            let agent = self.host.agent.as_ref().filter(|_| !addresses.is_empty());
             anyhow::Ok(
-                namespace.has_addresses(&addresses)?
+                agent.is_none_or(|it| it.borrow().has_task(namespace.path()))
+                    && namespace.has_addresses(&addresses)?
                     && (has_network || namespace.has_default_route()),
             )
         };
