@@ -323,7 +323,7 @@ pub(crate) fn prepare(
         drop_recursive_read_only(&mut mounts, settings)?;
     }
     for file in files {
-        let mount = spec::file(&tree, file)?;
+        let mount = spec::file(&tree, file, settings)?;
         // The service may mount something else there.
         if !mounts
             .iter()

@@ -60,11 +60,17 @@ pub(super) struct Parts<'a> {
 }
 
 /// A file of the task in its container.
-pub(super) fn file(tree: &Tree, file: &shim::Mount) -> Result<Value, BadContainer> {
+pub(super) fn file(
+    tree: &Tree,
+    file: &shim::Mount,
+    settings: &Container,
+) -> Result<Value, BadContainer> {
     let target = file.target.to_string_lossy();
     let place = resolve(tree, &target)?;
     // Programs change them, as they do in Docker.
-    let access = if ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"].contains(&&*target) {
+    let access = if !settings.is_read_only
+        && ["/etc/hosts", "/etc/hostname", "/etc/resolv.conf"].contains(&&*target)
+    {
         "rw"
     } else {
         "ro"
