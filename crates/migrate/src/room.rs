@@ -103,10 +103,12 @@ fn unplaced<'a>(
         } else {
             member.running
         };
-        for _ in 0..count {
+        for index in 0..count {
+            // Each node with files needs a task.
+            let is_first = is_global || !member.nodes.is_empty() && index < tasks.len();
             let open = tasks
                 .iter_mut()
-                .filter(|(node, own)| fits(free[*node], service) && !(is_global && **own > 0));
+                .filter(|(node, own)| fits(free[*node], service) && !(is_first && **own > 0));
             let Some((node, own)) = open.min_by_key(|it| *it.1) else {
                 return Some((service.name(), list(tasks.keys())));
             };

@@ -207,6 +207,18 @@ eventually migrate back pair --ignore pair
 prints "?node.id==$(swarm node inspect -f '{{.ID}}' "$last")?" swarm service inspect -f '{{.Spec.TaskTemplate.Placement.Constraints}}' pair
 swarm service rm pair >/dev/null
 
+# Replicas return to their copy, and not to the empty one of a reader.
+swarm node update --availability pause n1 >/dev/null
+start both --replicas 2 --read-only --mount src=both,dst=/data web:1
+eventually prints 2/2 swarm service ls -f name=both --format '{{.Replicas}}'
+swarm node update --availability active n1 >/dev/null
+migrate move both >&2
+refuses 'Read-only' netctl exec both.1 sh -c 'echo >>/etc/hosts'
+docker volume create both >&2
+migrate back both >&2
+prints '' swarm ps -q -f name=both
+swarm service rm both >/dev/null
+
 # A task with data keeps its room, and its volume outlives a prune.
 most=$(($(swarm info -f '{{.MemTotal}}') * 3 / 5))
 large() { start "$1" --label com.docker.stack.namespace=large --reserve-memory "$most" "${@:2}" web:1; }

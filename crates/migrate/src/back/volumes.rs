@@ -30,7 +30,7 @@ impl Migration {
                 member.volumes.iter().any(|it| it.name == volume.name)
                     || spec::named_volumes(&service.spec).any(|it| names(service, it, &volume.name))
             };
-            let copies = Vec::from_iter(all.iter().filter(is_meant));
+            let mut copies = Vec::from_iter(all.iter().filter(is_meant));
             let is_silent = |node: &String| {
                 survey
                     .machines
@@ -93,6 +93,7 @@ impl Migration {
             {
                 rename_like(member, locate(service, survey).member.volumes);
             }
+            copies.retain(|it| may_have_used((name, member), it, &tasks));
             relocate(member, &copies, spec::is_global(&service.spec));
             if group.phase == Phase::Moved {
                 note_files(member, &copies);
@@ -111,6 +112,23 @@ impl Migration {
         }
         Ok(())
     }
+}
+
+/// Readers make empty copies on nodes where a service with fixed nodes has never run.
+fn may_have_used(
+    (name, member): (&str, &Member),
+    copy: &api::Volume,
+    tasks: &[api::cluster::Task],
+) -> bool {
+    let node = copy.node.as_deref().unwrap_or_default();
+    member.nodes.is_empty()
+        || member.nodes.contains(node)
+        || member.volumes.iter().any(|it| it.node == node)
+        || copy
+            .ownership
+            .as_ref()
+            .is_some_and(|it| !it.owner.is_empty())
+        || tasks.iter().any(|it| it.service == name && it.node == node)
 }
 
 /// A task may have emptied or filled a volume since the move.

@@ -294,11 +294,13 @@ impl Check<'_> {
         {
             self.remarks.object(self.options, service.name(), "the name of a volume or a bind has an ID, which changes: its tasks would start with an empty one".to_owned());
         }
-        let is_template = |it: &Value| text(&it["Source"]).contains("{{");
-        if self.member.running == 0
-            && self.member.volumes.is_empty()
-            && spec::named_volumes(&service.spec).any(is_template)
-        {
+        let is_unresolved = |mount: &Value| {
+            let mut found = self.member.volumes.iter();
+            text(&mount["Source"]).contains("{{")
+                && !found
+                    .any(|it| spec::is_global(&service.spec) || names(service, mount, &it.name))
+        };
+        if self.member.running == 0 && spec::named_volumes(&service.spec).any(is_unresolved) {
             self.remarks.object(self.options, service.name(), "without a task it is not clear which volumes its templates name, and none would move".to_owned());
         }
         let nodes = BTreeSet::from_iter(self.member.volumes.iter().map(|it| &it.node)).len();
