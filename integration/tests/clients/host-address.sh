@@ -82,6 +82,7 @@ eventually refuses 'connect' page 443 "$address"
 refuses 'loses front' docker node update --label-add edge=no n2
 refuses 'only one of twin and front' docker node update --label-rm edge n3
 netctl service rm twin >&2
+refuses 'ports of admin in host mode answer' docker node update --label-rm edge n3
 netctl node update --label-rm edge n3 >&2
 eventually page 443 "$address"
 netctl address update "$address" --forward 80,8443 &>said

@@ -42,7 +42,7 @@ pub enum BadEdge {
     /// The address has no single holder.
     #[error("address {0} is on all nodes, and cannot move")]
     OnAll(IpAddr),
-    /// A change of a node would take an address from its clients.
+    /// A change of a node would take an address from its clients, or open a private port on it.
     #[error("{0}: to do that all the same, use `netctl node update`")]
     Stranded(String),
     /// The kernel allows no such name.

@@ -97,7 +97,7 @@ pub(crate) async fn update(
         unprotected.check(draft)?;
         let losses = command::address_losses(draft, &node, &addresses);
         if strict {
-            losses.iter().try_for_each(command::AddressLoss::check)?;
+            command::AddressLoss::check(&losses)?;
         }
         Ok((
             node.id,

@@ -50,9 +50,10 @@ impl AddressLoss {
     ///
     /// # Errors
     /// When the operator has to see this.
-    pub fn check(&self) -> Result<(), CommandError> {
-        if self.is_refused {
-            return Err(BadEdge::Stranded(self.text.clone()).into());
+    pub fn check(all: &[Self]) -> Result<(), CommandError> {
+        if all.iter().any(|it| it.is_refused) {
+            let texts = Vec::from_iter(all.iter().map(|it| it.text.as_str()));
+            return Err(BadEdge::Stranded(texts.join("; ")).into());
         }
         Ok(())
     }
@@ -173,9 +174,15 @@ impl NodeChange<'_> {
         }
         if links(node) {
             let rivalry = ports::rivalry(state, (address, floating), spec);
-            let is_refused = rivalry.is_some() && !report.holders.is_empty();
+            let was_private = may_run(before)
+                || state
+                    .all::<Node>()
+                    .any(|it| it.id != node.id && may_run(it));
+            let is_refused = (was_private || rivalry.is_some()) && !report.holders.is_empty();
             return Some(AddressLoss {
-                text: rivalry.unwrap_or_else(|| ports::exposure(address, spec)),
+                text: rivalry.unwrap_or_else(|| {
+                    format!("with this change, {}", ports::exposure(address, spec))
+                }),
                 is_refused,
             });
         }

@@ -129,7 +129,7 @@ pub(super) fn rivalry(
 
 pub(super) fn exposure(address: IpAddr, spec: &ServiceSpec) -> String {
     format!(
-        "the ports of {} in host mode now answer on address {address}",
+        "the ports of {} in host mode answer on address {address}",
         spec.name
     )
 }
