@@ -162,6 +162,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         shows 'do not answer.*n2' netctl service update -d --allow-from-add web shop_db
         shows 'do not answer.*n2' netctl block add 192.0.2.8
         netctl block add 192.0.2.0/28; shows 'stays blocked as a part of 192.0.2.0/28' netctl block rm 192.0.2.8
+        grep -q 'keep the block.*n2' shown
         netctl node rm --force n2; shows 'idle stays under audit: a node has been removed' netctl policy suggest
         netctl service update -d --allow-from-add shop_api idle; shows 'no task' netctl policy suggest
         test "$(grep -c 'idle stays.*has been removed' shown)" = 0

@@ -183,6 +183,11 @@ fn paused(service: &Service) -> Option<String> {
         .as_ref()
         .filter(|_| is_paused(service))?
         .message;
+    if service.update.as_ref()?.state == "rollback_paused" {
+        return Some(format!(
+            "the update has been undone, and its rollback has stopped: {message}; repeat `netctl service update` with its options"
+        ));
+    }
     Some(format!(
         "the update has stopped: {message}; resume with `netctl service update` or revert with `netctl service rollback`"
     ))

@@ -137,13 +137,16 @@ impl<'a> ServiceUpdate<'a> {
         use UpdateState::{Paused, RollbackPaused, RollbackStarted};
         let is_rollback = self.state == Some(RollbackStarted);
         let may_roll_back = self.rule.failure_action == FailureAction::Rollback;
+        // With the same tasks, a rollback would repair nothing, and only lift a restriction.
+        let spec = &self.service.spec;
+        let can_help = self.service.previous.as_ref().is_some_and(|it| {
+            it.task != spec.task
+                || crate::command::update_losses(self.draft, spec, it, true).is_empty()
+        });
         let (state, what) = match (is_rollback, may_roll_back) {
             (true, true) => (RollbackPaused, "rollback paused"),
             (true, false) => (RollbackPaused, "update paused"),
-            (false, true)
-                if self.service.previous.is_some()
-                    && self.service.adjusted != self.service.generation =>
-            {
+            (false, true) if can_help && self.service.adjusted != self.service.generation => {
                 (RollbackStarted, "update rolled back")
             }
             (false, _) => (Paused, "update paused"),
@@ -164,6 +167,12 @@ impl<'a> ServiceUpdate<'a> {
                 true,
             ));
         }
+        let losses = self
+            .service
+            .update
+            .as_ref()
+            .and_then(|it| it.message.split_once("; "));
+        message.extend(losses.filter(|_| is_rollback).map(|it| it.1.to_owned()));
         self.set_state(state, message.join("; "));
         if state == RollbackStarted {
             self.draft.change(self.service.id, |service: &mut Service| {

@@ -73,9 +73,12 @@ pub(crate) async fn remove(agent: &ThisNode, prefix: &str) -> Result<Accepted, R
             && it.contains(prefix.network())
             && end.is_none_or(|it| it > now)
     });
-    let warnings = wider
-        .map(|(it, _)| format!("{prefix} stays blocked as a part of {it}"))
-        .collect();
+    let mut warnings =
+        Vec::from_iter(wider.map(|(it, _)| format!("{prefix} stays blocked as a part of {it}")));
+    let silent = super::gather::silent_nodes(agent, &state).await;
+    warnings.extend((!silent.is_empty()).then(|| {
+        format!("nodes that do not answer keep the block until managers reach them: {silent}")
+    }));
     Ok(Accepted { id, warnings })
 }
 

@@ -46,18 +46,15 @@ fn named<'a>(state: &'a State, text: &str) -> Option<&'a Arc<control::Task>> {
     (name(state, found) == slot).then_some(found)
 }
 
-/// The running or else the newest task of the slot with this name: `web.1`.
+/// The newest task of the slot with this name, `web.1`, but not one that a rollback has given up for an older one.
 fn newest<'a>(state: &'a State, text: &str) -> Option<&'a Arc<control::Task>> {
     let service = state
         .find::<control::Service>(text.rsplit_once('.')?.0)
         .ok()?;
     let tasks = state.tasks_of(service.id);
-    tasks.filter(|it| name(state, it) == text).max_by_key(|it| {
-        (
-            it.status.state == control::TaskState::Running,
-            it.meta.created,
-        )
-    })
+    tasks
+        .filter(|it| name(state, it) == text)
+        .max_by_key(|it| (it.is_wanted(), it.meta.created))
 }
 
 /// Its service and slot: `web.1`.
