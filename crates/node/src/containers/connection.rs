@@ -145,6 +145,28 @@ pub(super) fn other(network: &str) -> Option<&str> {
     network.strip_prefix("container:")
 }
 
+/// Waits for a container's endpoint on a network of the cluster, if it has any: the node's own part may reach the topology first.
+pub(super) async fn on_overlay(
+    containers: &Containers,
+    container: &Container,
+    record: &Record,
+) -> Result<(), StartError> {
+    let (shared, who) = (&containers.0, record.identity(container.id));
+    if who.task.is_none() || shared.network.shared(&record.spec.task.networks).is_empty() {
+        return Ok(());
+    }
+    let agent = shared.agent.get().ok_or(StartError::Stopped)?;
+    let has_endpoint = || {
+        let local = shared.network.addresses(container.id).len();
+        Ok::<_, StartError>(containers.addresses(container).len() > local)
+    };
+    if await_network(Some(agent.clone()), POLL, has_endpoint).await? {
+        return Ok(());
+    }
+    let reason = agent.borrow().reason_for_delay().to_owned();
+    Err(StartError::Unattached(reason))
+}
+
 /// Waits until the data plane has connected a container and answers its ports.
 pub(super) async fn attached(
     containers: &Containers,

@@ -161,6 +161,7 @@ impl Steps for ContainerSteps {
     async fn await_addresses(&self) -> Result<()> {
         let record = self.container.record();
         if Connection::of(&record) == Connection::Networks {
+            connection::on_overlay(&self.containers, &self.container, &record).await?;
             connection::attached(&self.containers, &self.container, &record).await?;
         }
         Ok(())
