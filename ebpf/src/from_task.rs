@@ -84,6 +84,9 @@ fn from_network(skb: Skb, iface: &Iface, header: &mut Header) -> Result<Verdict,
             FastPath::Slow => to_task(skb, iface, target, header),
         },
         Some(EndpointKind::Gateway) => to_gateway(skb, iface, header),
+        Some(EndpointKind::Node) if iface.flags & iface::NODE != 0 => {
+            node::ping(skb, net, target, header)
+        }
         Some(EndpointKind::Node) | None => Err(DropReason::NoEndpoint),
     }
 }

@@ -1,5 +1,6 @@
 //! The node's own attachment to the ingress network, through which its processes connect to
-//! backends of published ports, on any node. Packets are not translated, so there are no flows.
+//! backends of published ports, on any node, and ping other nodes. Packets are not translated, so
+//! there are no flows.
 
 use abi::{
     Address, DropReason, Endpoint, EndpointKind, Header, Iface, NetId, Verdict, iface, protocol,
@@ -50,8 +51,22 @@ pub(crate) fn reply(
     to_stack(skb, node)
 }
 
+/// Sends an echo request to another node, which tests the tunnel. Nodes exchange nothing else here.
+#[inline(never)]
+pub(crate) fn ping(
+    skb: Skb,
+    net: NetId,
+    node: &Endpoint,
+    header: &Header,
+) -> Result<Verdict, DropReason> {
+    if node.vtep == 0 || !header.is_echo_request() {
+        return Err(DropReason::NoEndpoint);
+    }
+    encapsulation::send(skb, deliver::settings()?, net, node.vtep)
+}
+
 /// Handles a packet of the ingress network without mesh header: from another node's process to a
-/// task, or the reply.
+/// task, or the reply; and a [`ping`], or its reply.
 #[inline(never)]
 pub(crate) fn from_node(
     skb: Skb,
@@ -61,7 +76,8 @@ pub(crate) fn from_node(
 ) -> Result<Verdict, DropReason> {
     let sender = deliver::endpoint(net, &header.source).ok_or(DropReason::BadMesh)?;
     let target = deliver::endpoint(net, &header.destination).ok_or(DropReason::BadMesh)?;
-    if is_node(&sender) == is_node(&target) {
+    let is_ping = header.is_echo_request() || header.is_echo_reply();
+    if is_node(&sender) == is_node(&target) && !(is_node(&sender) && is_ping) {
         return Err(DropReason::BadMesh);
     }
     if sender.vtep != vtep {
@@ -71,6 +87,10 @@ pub(crate) fn from_node(
         return Err(DropReason::NotLocal);
     }
     if is_node(&target) {
+        // The node's firewall has no say in the traffic of tasks, so it must not hide the answer.
+        if is_node(&sender) && header.is_echo_request() {
+            return answer::echo(skb, header, ReplyPath::Overlay { net, vtep });
+        }
         return to_stack(skb, &target);
     }
     let (server, port) = (&header.destination, header.destination_port);

@@ -181,11 +181,18 @@ impl Header {
     #[inline(always)]
     #[must_use]
     pub const fn is_icmp_answer(&self) -> bool {
+        self.is_error() || self.is_echo_reply()
+    }
+
+    /// Whether the packet is an echo reply.
+    #[inline(always)]
+    #[must_use]
+    pub const fn is_echo_reply(&self) -> bool {
         let (number, reply) = match self.family {
             Family::V4 => (protocol::ICMP, icmp::ECHO_REPLY),
             Family::V6 => (protocol::ICMPV6, icmp::V6_ECHO_REPLY),
         };
-        self.is_error() || (self.protocol == number && self.flags == reply)
+        self.protocol == number && self.flags == reply
     }
 }
 

@@ -50,6 +50,12 @@ impl Oracle {
             VIP => self.vip_gets(packet, reading, &iface, &target),
             GATEWAY => self.router_gets(packet, reading, &iface),
             TASK => self.other_gets(packet, reading, &iface, &target),
+            NODE if iface.flags & abi::iface::NODE != 0
+                && target.vtep != 0
+                && reading.is_echo() =>
+            {
+                self.tunnel(packet, Sent::unchanged(packet), target.vtep)
+            }
             _ => Err(DropReason::NoEndpoint),
         }
     }

@@ -3,8 +3,8 @@
 use abi::{Address, DropReason, Endpoint};
 use integration::testrun::Packet;
 
-use super::read::{Reading, TCP, UDP};
-use super::{Action, Oracle, Sent, Verdict, to_mac};
+use super::read::{ICMP, ICMP6, Reading, TCP, UDP};
+use super::{Action, Oracle, Sent, Verdict, answers, to_mac};
 
 pub(super) const NODE: u8 = 4;
 
@@ -38,10 +38,16 @@ impl Oracle {
         let net = self.contents.settings.ingress_net;
         let end = |address| self.endpoint(net, address).ok_or(DropReason::BadMesh);
         let (sender, target) = (end(reading.source)?, end(reading.destination)?);
+        let reply = if reading.v6 { (ICMP6, 129) } else { (ICMP, 0) };
+        let is_ping = reading.is_echo() || (reading.protocol, reading.kind) == reply;
         match (sender.kind == NODE, target.kind == NODE) {
-            (true, true) | (false, false) => Err(DropReason::BadMesh),
+            (false, false) => Err(DropReason::BadMesh),
+            (true, true) if !is_ping => Err(DropReason::BadMesh),
             _ if sender.vtep != from => Err(DropReason::SpoofedInner),
             _ if target.vtep != 0 => Err(DropReason::NotLocal),
+            (true, true) if reading.is_echo() => {
+                self.tunnel(packet, answers::echo(&packet.frame, reading), from)
+            }
             (_, true) => Ok(Action::Sent(to_mac(Sent::unchanged(packet), target.mac))),
             (_, false) => self.deliver(packet, Sent::unchanged(packet), &target),
         }
