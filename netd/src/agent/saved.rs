@@ -1,6 +1,6 @@
 //! Values that a node needs after a restart without managers, each in a JSON file.
 
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -12,6 +12,9 @@ use tracing::error;
 
 /// Takes the files that the disk refuses. It lasts as long as the kernel's rules, which an older file would replace.
 const SPARE_DIRECTORY: &str = "/run/netd";
+
+/// Spaces at the end of each file, in bytes. On a full disk the value can grow by that much.
+const ROOM: usize = 16 << 10;
 
 /// A value with its file.
 #[derive(Debug)]
@@ -25,9 +28,8 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
     /// Loads the file with this name from a state directory. A read error is logged.
     pub(super) fn load(state_dir: &Path, name: &str) -> Self {
         let file = state_dir.join(dataplane::DAEMON_STATE_DIR).join(name);
-        let unsaved = spare(&file).and_then(fs::read);
-        let is_saved = unsaved.is_err();
-        let value = match unsaved
+        let value = match spare(&file)
+            .and_then(fs::read)
             .or_else(|_| fs::read(&file))
             .and_then(|it| Ok(serde_json::from_slice(&it)?))
         {
@@ -41,7 +43,8 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
         Self {
             file,
             value: value.into(),
-            is_saved,
+            // The file may be missing, or lack its room.
+            is_saved: false,
         }
     }
 
@@ -59,7 +62,8 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
         let outcome = change(&mut next);
         if *self.value != next || !self.is_saved {
             self.value = next.into();
-            let saved = save(&self.file, self.get(), false);
+            let saved = save(&self.file, self.get(), false)
+                .or_else(|error| overwrite(&self.file, self.get()).map_err(|_| error));
             if let Err(error) = &saved {
                 let spare = spare(&self.file).and_then(|it| save(&it, self.get(), false));
                 let harm = if spare.is_ok() { "reboot" } else { "restart" };
@@ -109,11 +113,26 @@ fn save(file: &Path, value: &impl Serialize, is_durable: bool) -> io::Result<()>
         fs::create_dir_all(directory)?;
     }
     let draft = file.with_extension("new");
-    fs::write(&draft, serde_json::to_vec(value)?)?;
+    let mut bytes = serde_json::to_vec(value)?;
+    bytes.resize(bytes.len() + ROOM, b' ');
+    fs::write(&draft, bytes)?;
     if is_durable {
         fs::File::open(&draft)?.sync_data()?;
     }
     fs::rename(draft, file)
+}
+
+/// Needs no free block, unless the file system copies on write.
+fn overwrite(file: &Path, value: &impl Serialize) -> io::Result<()> {
+    let file = fs::OpenOptions::new().write(true).open(file)?;
+    let mut bytes = serde_json::to_vec(value)?;
+    let length = usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?;
+    if bytes.len() > length {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    bytes.resize(length, b' ');
+    file.write_all_at(&bytes, 0)?;
+    file.sync_data()
 }
 
 /// The stand-in of a file. A later directory with the same path has others.
@@ -142,18 +161,24 @@ mod tests {
     #[test]
     fn a_value_that_the_disk_refuses_outlasts_a_restart() {
         let state = tempfile::tempdir().unwrap();
-        let load = || Saved::<u8>::load(state.path(), "value.json");
+        let load = || Saved::<String>::load(state.path(), "value.json");
         let mut saved = load();
-        saved.change(|it| *it = 1);
+        saved.retry();
         let obstacle = saved.file.with_extension("new");
         fs::create_dir(&obstacle).unwrap();
-        saved.change(|it| *it = 2);
+        for value in ["a longer one", "short"] {
+            saved.change(|it| value.clone_into(it));
+            assert_eq!(load().get(), value);
+            assert!(spare_files(state.path()).is_empty());
+        }
+        let large = "x".repeat(ROOM + 1);
+        saved.change(|it| it.clone_from(&large));
         let mut saved = load();
-        assert_eq!(*saved.get(), 2);
+        assert_eq!(*saved.get(), large);
         assert_eq!(spare_files(state.path()), [spare(&saved.file).unwrap()]);
         fs::remove_dir(obstacle).unwrap();
-        saved.change(|_| {});
+        saved.retry();
         assert!(!spare(&saved.file).unwrap().exists());
-        assert_eq!(*load().get(), 2);
+        assert_eq!(*load().get(), large);
     }
 }
