@@ -177,6 +177,8 @@ pub(crate) struct Masquerade {
     /// The VXLAN port, whose packets bypass connection tracking: NAT rules make the kernel track
     /// everything else.
     pub(crate) untracked: u16,
+    /// dockerd's bridges, which tasks reach only by published ports.
+    pub(crate) isolated: BTreeSet<String>,
 }
 
 /// Restricts forwarding on a node that did not forward before netd: to the traffic of netd's tasks,

@@ -156,7 +156,22 @@ fn masquerading(table: &str, masquerade: &Masquerade) -> Vec<Value> {
         mark,
     ];
     commands.push(rule("forward", expression));
+    commands.extend(isolation(masquerade).map(|it| rule("forward", it)));
     commands
+}
+
+/// Two rules for each isolated bridge.
+fn isolation(masquerade: &Masquerade) -> impl Iterator<Item = Vec<Value>> {
+    masquerade.isolated.iter().flat_map(|bridge| {
+        [("status", "dnat", "accept"), ("state", "new", "drop")].map(|(key, value, verdict)| {
+            vec![
+                interface("iifname", "==", &masquerade.gateways),
+                json!({"match": {"op": "==", "left": {"meta": {"key": "oifname"}}, "right": bridge}}),
+                json!({"match": {"op": "in", "left": {"ct": {"key": key}}, "right": value}}),
+                json!({verdict: null}),
+            ]
+        })
+    })
 }
 
 fn from(source: IpNetwork) -> Value {
@@ -217,6 +232,10 @@ fn read_masquerade(rules: &[&[Value]]) -> Masquerade {
                 plain.extend(source);
             } else if part.get("notrack").is_some() {
                 untracked.extend(expression.iter().find_map(read_destination));
+            } else if part.get("drop").is_some() {
+                masquerade
+                    .isolated
+                    .extend(expression.iter().find_map(read_prefix));
             } else if let Some(mark) = part["mangle"]["value"].as_u64() {
                 masquerade.mark = u32::try_from(mark).unwrap_or_default();
                 masquerade.gateways = expression.iter().find_map(read_prefix).unwrap_or_default();

@@ -17,6 +17,12 @@ pub(super) fn lower(desired: &Desired, facts: &Facts) -> Option<Firewall> {
         ports: largest_gap(&settings::ports(desired)),
         mark: MARK_UNSOLICITED,
         untracked: desired.data_path_port,
+        isolated: facts
+            .uplinks
+            .keys()
+            .map(ToString::to_string)
+            .filter(|it| is_of_dockerd(it))
+            .collect(),
     });
     let guard = facts.guard.clone();
     (masquerade.is_some() || guard.is_some()).then(|| Firewall {
@@ -24,6 +30,12 @@ pub(super) fn lower(desired: &Desired, facts: &Facts) -> Option<Firewall> {
         masquerade,
         guard,
     })
+}
+
+/// Whether dockerd gives this name to a bridge. Before release 28 it keeps only its own containers from those.
+fn is_of_dockerd(name: &str) -> bool {
+    let is_id = |it: &str| it.len() == 12 && it.bytes().all(|it| it.is_ascii_hexdigit());
+    ["docker0", "docker_gwbridge"].contains(&name) || name.strip_prefix("br-").is_some_and(is_id)
 }
 
 /// The largest range of unprivileged ports, first and last, without any of `taken`.
