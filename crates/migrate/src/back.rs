@@ -72,7 +72,7 @@ impl Migration {
         if group.phase == Phase::Swarm {
             return Ok(());
         }
-        let survey = &self.survey().await?;
+        let survey = &self.survey_with_volumes(group).await?;
         let removed = group.services.iter().filter(|(name, it)| {
             survey.service(&it.id).is_none() && survey.own.iter().any(|own| own.name() == *name)
         });
@@ -141,6 +141,21 @@ impl Migration {
         self.remove_services(survey, group).await?;
         self.release_volumes(group).await?;
         journal.enter(&self.netd, group, Phase::Swarm).await
+    }
+
+    /// Without the node of a half-moved volume, an old copy or none would seem to be the data.
+    async fn survey_with_volumes(&self, group: &Group) -> Result<Survey> {
+        let check = |survey: &Survey| {
+            let mut needed = group
+                .volumes()
+                .into_iter()
+                .filter(|_| group.phase == Phase::Switching);
+            needed.try_for_each(|it| survey.machine(&it.node).map(drop))
+        };
+        self.until(async || check(&self.survey().await?).map(|()| Vec::new()))
+            .await?;
+        let survey = self.survey().await?;
+        check(&survey).map(|()| survey)
     }
 
     async fn remove_services(&self, survey: &Survey, group: &Group) -> Result<()> {
@@ -247,6 +262,7 @@ impl Migration {
             self.update(swarm, &service.id, spec::rejoin_stack).await?;
         }
         if !group.stops_first {
+            self.await_listeners(swarm, survey, group).await?;
             // Swarm's mesh learns of tasks by gossip.
             self.drain(group).await?;
             self.check_unchanged(group).await?;

@@ -338,7 +338,15 @@ impl Located {
             let is_single = !spec::is_global(&service.spec)
                 && spec::replicas(&service.spec).is_none_or(|it| it < 2);
             if is_single && chosen.intersection(&filled).count() > 1 {
-                self.blockers.insert(format!("volume {name} has files on {}: run its tasks only on the node with the right copy", list(&chosen)));
+                let remedy = if is_known {
+                    "its users have separate copies, so give those different names"
+                } else {
+                    "run its tasks only on the node with the right copy"
+                };
+                self.blockers.insert(format!(
+                    "volume {name} has files on {}: {remedy}",
+                    list(&chosen)
+                ));
             } else if !filled.is_subset(&chosen) {
                 self.notes.insert(format!(
                     "the unused copy of volume {name} on {} stays in dockerd, as `_data.unused`",

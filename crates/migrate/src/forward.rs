@@ -144,6 +144,7 @@ impl Migration {
                     self.note_specs(group).await?;
                     journal.enter(&self.netd, group, Phase::Starting).await?;
                     self.await_health(&survey, group).await?;
+                    self.await_listeners(Side::Netd, &survey, group).await?;
                 }
                 let now = self.survey().await?;
                 if !is_current(group, &now)

@@ -22,6 +22,7 @@ mod finish;
 mod forward;
 mod guards;
 mod journal;
+mod listeners;
 #[cfg(target_os = "linux")]
 mod node;
 mod objects;

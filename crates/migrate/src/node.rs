@@ -79,6 +79,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             let ports = move |proc: &Path| containers::proxied_ports(proc, &it);
             json!(blocking("/proc".into(), ports).await?)
         }
+        Step::Listeners => json!(containers::listeners(&node).await?),
         Step::KeepLogs(all) => json!(containers::keep_logs(&node, all).await?),
         Step::Hide(name) => json!(node.rename_unused(&name, files::hide).await?),
         Step::Reveal(name) => json!(node.rename_unused(&name, files::reveal).await?),

@@ -22,9 +22,6 @@ use crate::switch::Side;
 
 pub(crate) const NO_JOURNAL: &str = "an earlier move has parked it, and the journal is gone: see with `netctl volume ls` whether netd has its data before you remove it anywhere";
 
-/// The options of a network that restrict its traffic.
-const RESTRICTIONS: [&str; 2] = ["encrypted", "com.docker.network.bridge.enable_icc"];
-
 /// The state of a takeover, and what is left.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -224,9 +221,7 @@ pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<String> {
         && ["Driver", "Internal", "Attachable"]
             .iter()
             .all(|it| own[it] == network[it])
-        && RESTRICTIONS
-            .iter()
-            .all(|it| network["Options"][it].is_null() || !own["Options"][it].is_null());
+        && (network["Options"]["encrypted"].is_null() || !own["Options"]["encrypted"].is_null());
     let name = text(&own["Name"]);
     (!is_same).then(|| format!("netd has a network {name} with other settings: remove it there"))
 }

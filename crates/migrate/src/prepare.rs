@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::cluster::NetworkSpec;
 use api::{ImagePull, NodeApi as _};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -231,9 +232,14 @@ impl Migration {
             "Options",
         ];
         let mut spec = Value::from_iter(fields.map(|it| (it, network[it].clone())));
-        spec["Options"]
-            .as_object_mut()
-            .map(|it| it.remove("com.docker.network.driver.overlay.vxlanid_list"));
+        // Swarm's overlays ignore the second, and netd's enforce it.
+        for option in [NetworkSpec::VXLAN_IDS, NetworkSpec::ICC] {
+            spec["Options"].as_object_mut().map(|it| it.remove(option));
+        }
+        // No packet of the swarm passes the gateway of an overlay, and netd's is the first address.
+        for subnet in spec["IPAM"]["Config"].as_array_mut().into_iter().flatten() {
+            subnet["Gateway"] = Value::Null;
+        }
         let created: Value = match Call::post("/networks/create", spec).to(&self.netd).await {
             Err(Error::Refused { message, .. }) => {
                 return Err(Error::blocked(format!(

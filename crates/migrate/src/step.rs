@@ -58,6 +58,8 @@ pub(crate) enum Step {
     Missing(Vec<String>),
     /// Returns the ports of a container that IPv6 clients reach only by dockerd's proxy.
     ProxiedPorts(Box<Container>),
+    /// Returns a [`Listener`] for each running container of both daemons.
+    Listeners,
     /// Keeps the logs of containers beyond their removal; returns their directory, if they have any.
     KeepLogs(Vec<Container>),
     /// Renames the files of an unused volume of dockerd, so that no task can mount it.
@@ -85,12 +87,20 @@ pub(crate) struct Facts {
     pub(crate) settings: Vec<String>,
     /// The names of restrictions that hold for its containers alone.
     pub(crate) restrictions: Vec<String>,
-    /// The chains of the host's firewall that may refuse clients.
+    /// The chains of the host's firewall that may refuse or redirect clients.
     pub(crate) chains: BTreeSet<String>,
     /// Of netd's state directory.
     pub(crate) free_bytes: u64,
     /// Of dockerd's volumes, if they are on another file system.
     pub(crate) separate_free_bytes: Option<u64>,
+}
+
+/// The TCP ports that a container serves to others.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Listener {
+    pub(crate) task: String,
+    pub(crate) is_in_netd: bool,
+    pub(crate) ports: BTreeSet<u16>,
 }
 
 /// The objects of a dockerd that must get no twin in netd.

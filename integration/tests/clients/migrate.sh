@@ -35,7 +35,8 @@ eventually prints '?*' ls swarm/n1/swarm/raft/snap-v3-encrypted
 swarm swarm update --snapshot-interval 10000 >/dev/null
 echo '{{.Service.Name}}' | swarm secret create --template-driver golang name - >/dev/null
 swarm node update --label-add disk=fast n2 >/dev/null
-start web --publish published=8080,target=8080,mode=host --constraint node.hostname==n1 --secret bytes --secret name web:1
+start web --publish published=8080,target=8080,mode=host --constraint node.hostname==n1 --secret bytes --secret name web:1 \
+    sh -c 'sleep 7; exec httpd -f -p 8080 -h /www'
 start db --constraint node.labels.disk==fast --constraint "node.id==$(swarm node inspect -f '{{.ID}}' n2)" \
     --mount src=named,dst=/data --mount dst=/data/unnamed web:1
 eventually in_swarm n2 db sh -c 'echo 1 | tee /data/file /data/unnamed/file'
@@ -45,7 +46,7 @@ refuses 'only the swarm has autolock' migrate move web
 netctl cluster update --autolock &>/dev/null
 filter() { nsenter "--net=/run/netns/$LAB-n1" iptables -t raw "$1" PREROUTING -s 203.0.113.9 -j DROP; }
 filter -A
-refuses 'refuses packets in PREROUTING' migrate move web
+refuses 'or redirects packets in PREROUTING' migrate move web
 filter -D
 refuses 'no stack wbe' migrate move wbe
 for node in n1 n2; do on swarm/$node run --rm --network none -v twice:/data web:1 touch /data/file; done
@@ -60,11 +61,11 @@ mkdir shared
 for node in n1 n2; do start on-$node --constraint node.hostname==$node --mount src=split,dst=/data --mount "type=bind,src=$PWD/shared,dst=/shared" web:1; done
 for node in n1 n2; do eventually in_swarm $node on-$node true; done
 refuses '*separate volumes split on n1, n2' migrate move on-n1 on-n2
-start job --mode replicated-job --mount "type=bind,src=$PWD/shared,dst=/shared" web:1 true
-refuses 'second writer of*shared' migrate move job
-swarm network create -d overlay --internal closed >/dev/null
+start job --host host:host-gateway --mode replicated-job --mount "type=bind,src=$PWD/shared,dst=/shared" web:1 true
+refuses 'second writer of*shared*host-gateway is' migrate move job
+swarm network create -d overlay --internal -o com.docker.network.bridge.enable_icc=false closed >/dev/null
 start closed --replicas 0 --network closed --endpoint-mode dnsrr --publish published=8082,target=8080,mode=host web:1
-refuses 'would be open in netd' migrate move closed
+refuses 'would be open in netd*ignores enable_icc' migrate move closed
 start slots --mode global --mount 'src=of-{{.Task.Slot}},dst=/data' web:1
 start reader --replicas 0 --mount "type=bind,src=$(swarm info -f '{{.DockerRootDir}}')/volumes,dst=/all,readonly" web:1
 refuses 'reader binds*slots*has an ID' migrate plan
@@ -85,6 +86,11 @@ client=$!
 trap "kill $client" EXIT
 migrate move web >&2
 prints '' swarm ps -q
+swarm run -d --name lone --stop-signal KILL -p 8091:8080 web:1 >/dev/null
+eventually prints 'from an image' inside web timeout 5 wget -qO- "$NODE:8091"
+prints 'from an image' swarm exec lone timeout 5 wget -qO- "$NODE:8080"
+prints '' inside web sh -c "timeout 1 wget -qO- $(swarm inspect -f '{{.NetworkSettings.Networks.bridge.IPAddress}}' lone):8080 2>/dev/null || true"
+swarm rm -f lone >/dev/null
 inside web cat /run/secrets/bytes | cmp - bytes
 prints web inside web cat /run/secrets/name
 prints '*moved-to-netd*' swarm service inspect -f '{{.PreviousSpec.TaskTemplate.Placement.Constraints}}' web
@@ -196,6 +202,15 @@ swarm service rm disk >&2
 start disk --replicas 0 web:1
 refuses 'volume disk has no service any more' migrate back disk
 
+# An undo waits for the node with the data.
+swarm run --rm --network none -v quiet:/data web:1 touch /data/stale
+start quiet --constraint node.hostname==n2 --mount src=quiet,dst=/data web:1
+eventually in_swarm n2 quiet touch /data/current
+migrate move quiet | { grep -q 'stopping the swarm' && daemon kill n2 && sleep 2 && daemon start n2 && cat >&2; } || true
+eventually migrate back quiet
+eventually prints current in_swarm n2 quiet ls /data
+swarm service rm quiet >/dev/null
+
 # Of two copies, the swarm gets that of the last task.
 start pair --replicas 2 --replicas-max-per-node 1 --mount src=pair,dst=/data web:1
 for node in n1 n2; do eventually in_swarm $node pair touch /data/old; done
@@ -239,7 +254,7 @@ in_swarm n1 store ls /data/file >&2
 swarm service rm store app >/dev/null
 
 # A host port ties a task to its node only for the switch.
-swarm network create -d overlay --attachable near >/dev/null
+swarm network create -d overlay --attachable --subnet 10.77.0.0/24 --gateway 10.77.0.254 near >/dev/null
 start loose --network near --endpoint-mode dnsrr --publish published=8081,target=8080,mode=host web:1
 is_ready() { swarm service ls | grep 'loose .*1/1'; }
 eventually is_ready

@@ -89,6 +89,7 @@ impl Migration {
             }
             if group.phase == Phase::Switching
                 && copies.is_empty()
+                && survey.absences().is_empty()
                 && !spec::is_parked(&service.spec)
             {
                 rename_like(member, locate(service, survey).member.volumes);

@@ -1,5 +1,6 @@
 //! The parts of dockerd's containers that its API does not show: their sockets, and the files of their logs.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -9,19 +10,80 @@ use super::{Daemons, blocking};
 use crate::engine::Call;
 use crate::error::Result;
 use crate::objects::{Container, items, text};
+use crate::step::Listener;
+
+/// The kernel picks ports from here on, and others at the next start.
+const FIRST_EPHEMERAL: u16 = 32768;
+
+pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
+    let theirs: Vec<Container> = Call::get("/containers/json").to(&node.dockerd).await?;
+    let own = node.netd.all_containers().await?;
+    blocking("/proc".into(), move |proc| {
+        let processes = processes(proc)?;
+        let theirs = theirs.iter().filter_map(|it| {
+            Some((
+                it.name().to_owned(),
+                false,
+                find(&processes, it)?.to_owned(),
+            ))
+        });
+        let own = own
+            .into_iter()
+            .filter_map(|it| Some((it.name, true, proc.join(it.pid?.to_string()))));
+        let listener = |(task, is_in_netd, process): (String, bool, PathBuf)| {
+            let tables = ["net/tcp", "net/tcp6"]
+                .map(|it| read(process.join(it)))
+                .concat();
+            Listener {
+                task,
+                is_in_netd,
+                ports: served_ports(&tables),
+            }
+        };
+        Ok(theirs.chain(own).map(listener).collect())
+    })
+    .await
+}
+
+/// The listening sockets in `/proc/net/tcp` that are bound to all addresses.
+fn served_ports(table: &str) -> BTreeSet<u16> {
+    let port = |line: &str| {
+        let [_, local, _, "0A", ..] = Vec::from_iter(line.split_whitespace())[..] else {
+            return None;
+        };
+        let port = local.trim_start_matches('0').strip_prefix(':')?;
+        u16::from_str_radix(port, 16).ok()
+    };
+    table
+        .lines()
+        .filter_map(port)
+        .filter(|it| *it < FIRST_EPHEMERAL)
+        .collect()
+}
+
+/// Processes end, and a kernel without IPv6 lacks its files.
+fn read(path: PathBuf) -> String {
+    fs::read_to_string(path).unwrap_or_default()
+}
+
+/// The directory of each process, with its control groups: dockerd's numbers of processes may be those of another namespace.
+fn processes(proc: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+    let all = fs::read_dir(proc)?.flatten().map(|it| it.path());
+    Ok(all.map(|it| (read(it.join("cgroup")), it)).collect())
+}
+
+fn find<'a>(processes: &'a [(String, PathBuf)], container: &Container) -> Option<&'a Path> {
+    let found = processes.iter().find(|it| it.0.contains(&container.id));
+    found.map(|it| it.1.as_path())
+}
 
 /// The published ports at which dockerd's proxy passes IPv6 clients on to a server without IPv6.
 pub(super) fn proxied_ports(proc: &Path, container: &Container) -> io::Result<Vec<u64>> {
-    // Processes end, and a kernel without IPv6 lacks its files.
-    let read = |path: PathBuf| fs::read_to_string(path).unwrap_or_default();
     let has_global_address = read(proc.join("self/net/if_inet6"))
         .lines()
         .any(|it| it.split_whitespace().nth(3) == Some("00"));
-    // dockerd's numbers of processes may be those of another namespace.
-    let mut processes = fs::read_dir(proc)?.flatten().map(|it| it.path());
-    let Some(process) =
-        processes.find(|it| has_global_address && read(it.join("cgroup")).contains(&container.id))
-    else {
+    let processes = processes(proc)?;
+    let Some(process) = find(&processes, container).filter(|_| has_global_address) else {
         return Ok(Vec::new());
     };
     let is_bound = |port: &Value, family: &str| {

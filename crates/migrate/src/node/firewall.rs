@@ -1,15 +1,17 @@
-//! Finds the operator's rules that may refuse clients of dockerd's ports. netd's ports are ahead of all of them.
+//! Finds the operator's rules that may refuse or redirect clients of dockerd's ports. netd's ports are ahead of all of them.
 
 use std::collections::BTreeSet;
 
 use tokio::process::Command;
 
-/// Docker's chain for such rules.
-const USER_CHAIN: &str = "DOCKER-USER";
-/// Marks of dockerd's own rules in other chains: its bridges and its VXLAN port.
-const OF_DOCKERD: [&str; 4] = ["docker0", "docker_gwbridge", "br-", "dport 4789"];
+/// The chains in which dockerd keeps its networks apart.
+const ISOLATION: [&str; 2] = ["DOCKER-ISOLATION", "DOCKER-INTERNAL"];
+/// The words by which iptables and nft name interfaces.
+const INTERFACES: [&str; 4] = ["-i", "-o", "iifname", "oifname"];
+/// Those of conditions on clients and ports.
+const SELECTORS: [&str; 7] = ["-s", "saddr", "-p", "l4proto", "dport", "-m", "xt"];
 
-/// The chains that drop or reject packets. A missing program has none.
+/// The chains that drop, reject or redirect packets. A missing program has none.
 pub(super) async fn refusing_chains() -> BTreeSet<String> {
     let mut chains = BTreeSet::new();
     for (program, args) in [
@@ -38,23 +40,46 @@ fn read(rules: &str) -> BTreeSet<String> {
             _ => {}
         }
         let refuses = words.iter().any(|word| {
-            ["drop", "reject"]
+            ["drop", "reject", "redirect", "dnat"]
                 .iter()
                 .any(|it| word.eq_ignore_ascii_case(it))
         });
+        // Also in `--ctstate DNAT` and `ct status dnat`.
+        let is_condition = words.iter().any(|it| ["--ctstate", "status"].contains(it))
+            && words.iter().any(|it| it.eq_ignore_ascii_case("accept"));
         let is_policy = line.starts_with(':') || words.contains(&"hook");
         let is_of_daemon = table.starts_with("netd")
             || table.starts_with("docker")
-            || chain.starts_with("DOCKER")
             || chain == "FORWARD" && is_policy
-            || OF_DOCKERD.iter().any(|it| line.contains(it));
-        if refuses
-            && (chain == USER_CHAIN || !is_of_daemon && !chain.eq_ignore_ascii_case("output"))
-        {
+            || is_of_dockerd(chain, &words);
+        if refuses && !is_condition && !is_of_daemon && !chain.eq_ignore_ascii_case("output") {
             found.insert(chain.to_owned());
         }
     }
     found
+}
+
+/// Whether a rule has one of the forms that dockerd writes. Operators name its bridges, too, and use its chains.
+fn is_of_dockerd(chain: &str, words: &[&str]) -> bool {
+    let operands = Vec::from_iter(words.iter().filter(|it| **it != "!="));
+    let named = operands.windows(2).filter(|it| INTERFACES.contains(it[0]));
+    let named = Vec::from_iter(named.map(|it| *it[1]));
+    let is_bridge = |name: &str| name.starts_with("docker") || name.starts_with("br-");
+    let is_plain = words.iter().all(|it| !SELECTORS.contains(it));
+    let translates = words.iter().any(|it| it.eq_ignore_ascii_case("dnat"));
+    match (chain, &named[..]) {
+        ("DOCKER" | "DOCKER-INGRESS", _) if translates => true,
+        ("FORWARD" | "DOCKER" | "DOCKER-FORWARD", [from, to]) => {
+            is_plain && from == to && is_bridge(to)
+        }
+        ("PREROUTING", [name]) => {
+            is_plain && is_bridge(name) && words.iter().any(|it| it.starts_with('!'))
+        }
+        ("INPUT", _) => words
+            .windows(2)
+            .any(|it| it[0].ends_with("dport") && it[1] == "4789"),
+        _ => ISOLATION.iter().any(|it| chain.starts_with(it)),
+    }
 }
 
 #[cfg(test)]
@@ -63,9 +88,22 @@ mod tests {
 
     #[test]
     fn only_the_chains_of_the_operator_count() {
-        let legacy = ":INPUT DROP [0:0]\n:FORWARD DROP [0:0]\n-A FORWARD -i docker0 -o docker0 -j DROP\n-A DOCKER -j DROP\n\
+        let legacy = ":INPUT DROP [0:0]\n:FORWARD DROP [0:0]\n-A FORWARD -i docker0 -o docker0 -j DROP\n-A DOCKER ! -i br-1 -o br-1 -j DROP\n\
+            -A DOCKER-ISOLATION-STAGE-2 -o docker0 -j DROP\n-A PREROUTING -d 172.17.0.2/32 ! -i docker0 -j DROP\n\
             -A DOCKER-USER -o docker0 -j REJECT\n-A PREROUTING -j ACCEPT";
-        assert_eq!(Vec::from_iter(read(legacy)), [USER_CHAIN, "INPUT"]);
+        assert_eq!(Vec::from_iter(read(legacy)), ["DOCKER-USER", "INPUT"]);
+        for rule in [
+            "-A DOCKER -s 192.0.2.9/32 -i eth0 -j DROP",
+            "-A DOCKER-BLOCK -s 192.0.2.9/32 -j DROP",
+            "-A FORWARD -i eth0 -o docker0 -j DROP",
+            "-A FORWARD -s 192.0.2.9/32 ! -i docker0 -o docker0 -j DROP",
+            "-A INPUT -i docker0 -j DROP",
+            "-A PREROUTING -p tcp -m tcp --dport 81 -j REDIRECT --to-ports 80",
+        ] {
+            assert_eq!(read(rule).len(), 1, "{rule}");
+        }
+        let bridge = "chain FORWARD {\niifname \"docker_gwbridge\" oifname \"docker_gwbridge\" counter drop\n}";
+        assert!(read(bridge).is_empty());
         let nft = "table inet netd {\nchain guard {\ndrop\n}\n}\ntable inet own {\nchain ban {\nip saddr @bad drop\n}\n\
             chain FORWARD {\ntype filter hook forward priority filter; policy drop;\n}\n}";
         assert_eq!(Vec::from_iter(read(nft)), ["ban"]);

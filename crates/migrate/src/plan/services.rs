@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use api::cluster::NetworkSpec;
 use serde_json::{Value, json};
 
 use super::Remarks;
@@ -122,6 +123,19 @@ impl Check<'_> {
         let mut ports = items(&service.endpoint["Ports"]).iter();
         if ports.any(|it| it["PublishMode"] == "host" && it["PublishedPort"].is_null()) {
             self.note("its automatic ports in host mode get other numbers");
+        }
+        let container = spec::container(&service.spec);
+        let mut texts = ["Hosts", "Env", "Args"]
+            .iter()
+            .flat_map(|it| items(&container[it]))
+            .map(text);
+        if texts.any(|it| {
+            it.starts_with("host-gateway ")
+                || it
+                    .split(|it: char| !it.is_ascii_digit() && it != '.')
+                    .any(|it| it == "172.17.0.1")
+        }) {
+            self.remarks.object(self.options, "gateway", "in netd host-gateway is the node's own address, and 172.17.0.1 ends with dockerd: let the host's servers listen on the node's".to_owned());
         }
         if spec::mounts(&service.spec).any(|it| text(&it["Source"]).ends_with("/docker.sock")) {
             self.note("by Docker's socket it sees only the cluster that runs it; if it updates or deploys services, move or stop it first");
@@ -456,6 +470,12 @@ impl Check<'_> {
                 text(&network["Name"]),
                 text(&network["Driver"])
             ));
+        }
+        for network in survey
+            .networks_of(service)
+            .filter(|it| !["", "true", "1"].contains(&text(&it["Options"][NetworkSpec::ICC])))
+        {
+            self.remarks.object(self.options, "icc", format!("the swarm ignores enable_icc of network {}, and a deploy with it would keep its members apart in netd: take it out of the Compose file; the copy lacks it", text(&network["Name"])));
         }
         for (machine, other) in survey
             .containers()
