@@ -69,6 +69,11 @@ impl<'a> Access<'a> {
             || self.spec.endpoint.ports.iter().any(has_own)
     }
 
+    /// Whether a list of clients holds on one of its networks.
+    pub(super) fn has_clients(&self) -> bool {
+        self.enforced().is_some_and(|it| !it.from.is_empty())
+    }
+
     /// As [`update_losses`]. They also name the labels and ports that go without an effect yet.
     pub(super) fn warnings(&self, next: &Self, replaces_all: bool) -> Vec<String> {
         let (now, spec) = (self.spec, next.spec);

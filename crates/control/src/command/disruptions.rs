@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use model::Id;
 use model::policy::{Destination, Peer, Rule};
-use model::spec::policy::Policy;
-use model::spec::{Mode, ServiceSpec};
+use model::spec::policy::{FROM, Policy};
+use model::spec::{Mode, PublishSpec, ServiceSpec};
 
-use crate::lost::{RESTRICTIONS_SINCE, restricts};
+use super::access::{Access, has_same_number, has_same_target};
+use crate::lost::{RESTRICTIONS_SINCE, covers, restricts};
 use crate::object::{Network, Node, NodeState, Service, TaskState};
 use crate::state::State;
 
@@ -25,6 +26,7 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         ));
     }
     warnings.extend(idle_removals(state, &old.spec, spec));
+    warnings.extend(unguarded_targets(state, &old.spec, spec));
     if spec.mode.is_job()
         && old.runs.is_none()
         && old.spec.task == spec.task
@@ -40,6 +42,7 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     if running.is_empty() {
         return warnings;
     }
+    warnings.extend(lasting_connections(&old.spec, spec));
     let mut kept = running.iter().flat_map(|it| old.kept_targets(it));
     if old.spec != *spec
         && !super::service::only_restricts_release(old, spec)
@@ -99,6 +102,46 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         warnings.push(format!("the first network of service {name} changes: until all nodes are upgraded, that interrupts its published ports"));
     }
     warnings
+}
+
+/// A warning of the new ports by which all clients reach a service with a list.
+fn unguarded_targets(state: &State, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    let is_known = |port: &PublishSpec| {
+        old.endpoint
+            .ports
+            .iter()
+            .any(|it| has_same_target(it, port))
+    };
+    let port = new
+        .endpoint
+        .ports
+        .iter()
+        .find(|it| new.clients(it).is_empty() && !is_known(it))?;
+    Access::of(state, new).has_clients().then(|| {
+        format!("{FROM} of {} does not cover its new port to {}, which is open to all tasks and machines: see `from` and {}", new.name, port.target, ServiceSpec::PORTS_FROM)
+    })
+}
+
+/// A warning of a port that loses clients. Nodes check its list when a flow begins.
+fn lasting_connections(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    let is_narrower = |port: &&PublishSpec| {
+        let mut former = old
+            .endpoint
+            .ports
+            .iter()
+            .filter(|it| has_same_number(it, port));
+        former.any(|it| !covers(&new.clients(port), &old.clients(it)))
+    };
+    let port = new
+        .endpoint
+        .ports
+        .iter()
+        .filter(|_| old.task == new.task)
+        .find(is_narrower)?;
+    Some(format!(
+        "open connections to port {} go on, whatever its list: `netctl service restart {}` or a block ends them",
+        port.published?, new.name
+    ))
 }
 
 /// Warnings for the removed rules whose traffic stays allowed by another, which is not new.
@@ -164,4 +207,25 @@ pub fn unready_warnings(
         )),
     };
     nodes.filter_map(warning).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::port;
+
+    #[test]
+    fn only_a_list_that_loses_clients_leaves_connections_of_others_open() {
+        let warns = |old: &str, new: &str| {
+            let [old, new] = [old, new].map(|from| {
+                let mut spec = ServiceSpec::new("web".parse().unwrap(), &["serve"]);
+                let from = from.parse().unwrap_or_default();
+                spec.endpoint.ports = vec![PublishSpec { from, ..port(80) }];
+                spec
+            });
+            lasting_connections(&old, &new).is_some()
+        };
+        assert!(warns("", "192.0.2.0/24") && warns("192.0.2.0/24", "192.0.2.7"));
+        assert!(!warns("192.0.2.7", "192.0.2.0/24") && !warns("", ""));
+    }
 }

@@ -76,7 +76,21 @@ fn rules_of(state: &State, spec: &ServiceSpec, all: &[&ServiceSpec]) -> Vec<Poli
     // Tasks reach published ports, too, and no policy of the server applies there.
     let targets = spec.endpoint.ports.iter();
     let targets: BTreeSet<_> = targets
-        .map(|it| format!("*:{}/{}", it.target.get(), it.protocol))
+        .flat_map(|port| {
+            let (clients, target) = (
+                spec.clients(port),
+                format!("{}/{}", port.target, port.protocol),
+            );
+            let listed = clients.iter().map(|it| {
+                if it.is_ipv4() {
+                    it.to_string()
+                } else {
+                    format!("[{it}]")
+                }
+            });
+            let all = listed.chain(clients.is_empty().then(|| "*".to_owned()));
+            Vec::from_iter(all.map(|it| format!("{it}:{target}")))
+        })
         .collect();
     rows.extend(
         targets
