@@ -10,7 +10,7 @@ mod discovery;
 mod docker;
 mod drains;
 mod driver;
-mod floating;
+pub(crate) mod floating;
 mod node;
 mod peers;
 mod policies;

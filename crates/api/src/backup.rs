@@ -105,6 +105,18 @@ impl BackupSnapshot {
     pub const STATE: &str = "(state)";
 }
 
+/// The answer to a [`ClusterRestore`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct RestoredCluster {
+    /// The backup of its state.
+    #[serde(flatten)]
+    pub snapshot: BackupSnapshot,
+    /// Its differences from the old cluster, and dangers to that.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
 /// A step of long work with the repository. The last one is `Done` or `Failed`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupEvent {

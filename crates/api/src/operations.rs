@@ -53,7 +53,7 @@ pub use crate::{
 };
 pub use crate::{
     BackupEvent, BackupItem, BackupSnapshot, BackupSpec, BackupStatus, ClusterRestore, NodeBackup,
-    RebalanceReport, RebalanceRequest, VolumeRestore,
+    RebalanceReport, RebalanceRequest, RestoredCluster, VolumeRestore,
 };
 pub use crate::{
     Catalog, CatalogChange, CatalogQuery, HoldRequest, Stack, StackHistory, StackHold, StackReport,
@@ -141,7 +141,7 @@ macro_rules! operations {
         /// Joins a cluster, and waits for the first assignment.
         fn join(json joining: &'a Joining) -> json Reference = POST "/cluster/join" Slow;
         /// Creates a cluster of this node from a backup.
-        fn restore(large_json restoring: &'a Restoring) -> json Reference = POST "/cluster/restore" Slow;
+        fn restore(large_json restoring: &'a Restoring) -> json Accepted = POST "/cluster/restore" Slow;
         /// Unlocks a manager; 401 for a wrong key, 409 if it is not locked.
         fn unlock(json key: &'a UnlockKey) -> json Reference = POST "/cluster/unlock" Usual;
         /// Ends the node's tasks, and leaves the cluster.
@@ -374,7 +374,7 @@ macro_rules! operations {
         /// Restores volumes. Dropping the feed cancels that until the files are fetched.
         fn restore_volumes(json request: &'a VolumeRestore) -> lines Feed<BackupEvent> = POST "/backups/restore" Long;
         /// Creates a cluster of this node from a repository. Its volumes follow as nodes join.
-        fn restore_cluster(json request: &'a ClusterRestore) -> json BackupSnapshot = POST "/backups/restore-cluster" Long;
+        fn restore_cluster(json request: &'a ClusterRestore) -> json RestoredCluster = POST "/backups/restore-cluster" Long;
         /// This node's part in a backup or a restore. Managers ask for it.
         fn node_backup(json request: &'a NodeBackup) -> lines Feed<BackupEvent> = POST "/backups/node" Usual;
 

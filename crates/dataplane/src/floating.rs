@@ -216,6 +216,20 @@ impl Host {
         Ok(())
     }
 
+    /// Renews all leases that the node has now.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub async fn prolong(&mut self, seconds: u32) -> Result<(), FloatingError> {
+        self.observe().await?;
+        for it in &self.leased {
+            let place = (it.index, it.address.ip());
+            let leased = self.netlink.lease_address(place, self.mark, seconds);
+            leased.await.map_err(refused)?;
+        }
+        Ok(())
+    }
+
     /// Removes a leased address, if the node has it.
     ///
     /// # Errors

@@ -1,6 +1,7 @@
 //! Creation of a cluster: a node becomes its first manager, from nothing, from a backup, or as the last one of its
 //! cluster.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use anyhow::Context as _;
 use control::backups::{self, RestoreSource};
 use control::ca::{CaKey, Signer, Signing, Trust, UnlockKey};
 use control::command::{
-    add_node, create_cluster, register_manager, remove_other_managers, reset_other_nodes,
+    add_node, create_cluster, register_manager, remove_address, remove_other_managers,
+    reset_other_nodes,
 };
 use control::{Cluster, Draft, Manager, Node, Reachability};
 use model::Id;
@@ -42,6 +44,8 @@ pub struct RestoreRequest {
     pub before: Committed,
     /// The repository with its volumes, if they are to be restored.
     pub source: Option<RestoreSource>,
+    /// The floating addresses that the old cluster may still have.
+    pub used_addresses: Vec<IpAddr>,
 }
 
 pub(super) async fn init(
@@ -124,7 +128,7 @@ pub(super) async fn restore(
     ports::check(context, addresses.advertise.ip(), data_path).await?;
     let host = |error: anyhow::Error| MembershipError::Host(error);
     dir.remove().map_err(|error| host(error.into()))?;
-    let node = restore_log(dir, addresses, request.before, request.source).await;
+    let node = restore_log(dir, addresses, request).await;
     let restored = node.and_then(|it| {
         dir.save(&it)?;
         Member::start(context, dir, it, None)
@@ -139,9 +143,9 @@ pub(super) async fn restore(
 async fn restore_log(
     dir: &StateDir,
     addresses: Addresses,
-    before: Committed,
-    source: Option<RestoreSource>,
+    request: RestoreRequest,
 ) -> anyhow::Result<LocalNode> {
+    let before = request.before;
     let old = before.state.cluster().context("it has no cluster")?.clone();
     // With a new CA and identifier, running nodes of the old cluster do not connect to this one.
     let ca = RootCa::new(now());
@@ -166,7 +170,10 @@ async fn restore_log(
             add_node(&mut draft, identity.node, Role::Manager).ok()?;
             remove_other_managers(&mut draft, identity.node).ok()?;
             reset_other_nodes(&mut draft, identity.node);
-            backups::inherit(&mut draft, &old, source.as_ref());
+            backups::inherit(&mut draft, &old, request.source.as_ref());
+            for address in request.used_addresses {
+                remove_address(&mut draft, address).ok()?;
+            }
             register_manager(&mut draft, identity.node, (id, address)).ok()?;
             draft.finish()
         })

@@ -371,28 +371,86 @@ fn an_address_stays_with_the_stronger_side() -> Result<()> {
     lab.down()
 }
 
+/// Drops VXLAN packets between the nodes, as a security group does.
+fn filter_tunnel(lab: &Lab, selector: &str) -> Result<()> {
+    let rule = format!("{selector} udp dport 4789 drop");
+    let table = format!(
+        "table bridge cloud {{ chain fw {{ type filter hook forward priority 0; {rule}; }}; }}"
+    );
+    command::run_inside(&lab.namespace("wire"), "nft", &[&table]).map(drop)
+}
+
 #[test]
-fn an_address_leaves_a_broken_path() -> Result<()> {
+fn an_address_leaves_a_broken_path_unless_all_have_it() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
     let lab = started(Spec::new(&Spec::unique_name("served"), 3))?;
     let address = [lab.underlay().host(50)[0]];
-    let run = |script: &str| {
-        run_in(
-            &lab,
-            &format!("V4={}; N3={}; {script}", address[0], lab.namespace("n3")),
-        )
-    };
-    run(
-        r#"netctl address create $V4 --constraint node.hostname!=n3; netctl address move $V4 n1
-        nft() { ip netns exec $N3 nft "$@"; }
-        nft "table ip cut { chain in { type filter hook input priority 0; ip saddr $NODE icmp type echo-request counter; }; }"
-        pinged() { nft list table ip cut | grep 'packets [1-9]'; }
-        soon pinged; nft add rule ip cut in ip saddr $NODE icmp type echo-request drop"#,
+    let run = |script: &str| run_in(&lab, &format!("V4={}; {script}", address[0]));
+    run("netctl address create $V4 --constraint node.hostname!=n3; netctl address move $V4 n1")?;
+    filter_tunnel(&lab, &format!("ip daddr {}", lab.vtep("n3")?))?;
+    run(&format!(
+        r#"stays() {{ ip -n {} address show to $V4 | grep -q inet || exit 1; }}
+        has_noticed() {{ stays; netctl address ls --no-trunc | grep 'n1: .*through the tunnel.*n2: '; }}
+        soon has_noticed; for _ in $(seq 30); do stays; sleep 0.2; done"#,
+        lab.namespace("n1")
+    ))?;
+    command::run_inside(
+        &lab.namespace("wire"),
+        "nft",
+        &["delete table bridge cloud"],
     )?;
+    filter_tunnel(&lab, &format!("ip daddr {}", lab.vtep("n1")?))?;
     wait_holders(&lab, &address, &["n2"])?;
-    run("netctl address move $V4 n1 2>&1 | grep pings")?;
+    lab.down()
+}
+
+#[test]
+fn an_address_outlasts_the_end_of_netd_on_all_its_nodes() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("kept"), 2)
+    })?;
+    let [address, _] = lab.underlay().host(50);
+    let lease = format!(
+        "lease() {{ ip -n {} address show to {address} | grep -E \"valid_lft $1sec\"; }}",
+        lab.namespace("n1")
+    );
+    let script = format!(
+        "netctl address create {address}; netctl address move {address} n1; soon lease '..?'"
+    );
+    run_in(&lab, &format!("{lease}; {script}"))?;
+    lab.kill("n1")?;
+    lab.kill("n2")?;
+    run_in(&lab, &format!("{lease}; soon lease ..."))?;
+    lab.down()
+}
+
+#[test]
+fn a_restored_cluster_takes_only_the_addresses_that_are_free() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = Lab::started(Spec {
+        mode: Mode::Plain,
+        ..Spec::new(&Spec::unique_name("rehearse"), 2)
+    })?;
+    let [used, free] = [50, 51].map(|it| lab.underlay().host(it)[0]);
+    let script = format!(
+        r#"netctl cluster init; netctl address create {used} --forward 443; netctl address create {free}
+        netctl address create 203.0.113.50 --mode all
+        netctl cluster backup saved; netctl address rm {free}
+        $netctl --socket {} cluster restore saved 2>warned; cat warned >&2
+        grep '{used} is left out.* with --forward 443/tcp' warned; grep 'takes address {free}' warned"#,
+        lab.socket("n2").display()
+    );
+    run_in(&lab, &script)?;
+    wait_holders(&lab, &[free], &["n2"])?;
+    ensure!(lab.netctl("n2", &["address", "ls", "-q"])?.trim() == free.to_string());
     lab.down()
 }
 
@@ -409,17 +467,15 @@ fn an_address_goes_to_the_end_of_a_broken_path_that_has_the_backends() -> Result
     run_in(
         &lab,
         &format!(
-            r#"V4={}; nft() {{ ip netns exec {} nft "$@"; }}
+            "V4={}
         netctl service create --name proxy --mode global --publish published=443,target=80,mode=host sleep 600
         netctl service create --name app --constraint node.hostname==n2 --publish 8080:80 sleep 600
-        netctl address create $V4 --constraint node.hostname!=n3; netctl address move $V4 n1
-        nft "table ip cut {{ chain in {{ type filter hook input priority 0; ip saddr $NODE icmp type echo-request counter; }}; }}"
-        pinged() {{ nft list table ip cut | grep 'packets [1-9]'; }}
-        soon pinged; nft add rule ip cut in ip saddr $NODE icmp type echo-request drop"#,
+        netctl address create $V4 --constraint node.hostname!=n3; netctl address move $V4 n1",
             address[0],
-            lab.namespace("n2")
         ),
     )?;
+    let (from, to) = (lab.vtep("n1")?, lab.vtep("n2")?);
+    filter_tunnel(&lab, &format!("ip saddr {from} ip daddr {to}"))?;
     wait_holders(&lab, &address, &["n2"])?;
     lab.down()
 }

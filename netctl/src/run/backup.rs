@@ -284,15 +284,16 @@ pub(super) async fn restore_cluster(
         password: Contents(password),
         credentials: Contents(credentials),
     };
-    let time = client
+    let restored = client
         .restore_cluster(&ClusterRestore {
             place,
             repository,
             cluster,
             snapshot,
         })
-        .await?
-        .time;
+        .await?;
+    warn(&restored.warnings);
+    let time = restored.snapshot.time;
     let status = client.backup_status().await?;
     warn(&status.warnings);
     let mut lines = vec![

@@ -142,6 +142,7 @@ async fn create(client: &Client, founding: &Founding) -> Result<Vec<String>, Fai
 async fn restore(client: &Client, file: &Path, place: NodePlace) -> Result<Vec<String>, Failure> {
     let data = Contents(read(file)?);
     let node = client.restore(&Restoring { place, data }).await?;
+    print::warn(&node.warnings);
     warn_of_volumes(client).await;
     Ok(vec![format!(
         "Cluster restored: this node ({}) is its manager.",

@@ -5,6 +5,7 @@
 
 mod address;
 mod hook;
+pub(crate) mod keeper;
 mod listeners;
 mod nodes;
 mod paths;
@@ -30,8 +31,9 @@ use tracing::{error, warn};
 
 use self::address::Address;
 use self::hook::Hook;
+use self::keeper::Keeper;
 use self::listeners::Listeners;
-use self::nodes::Nodes;
+use self::nodes::{Nodes, heirs};
 use self::paths::Paths;
 use self::round::Round;
 use super::answer::DataplaneView;
@@ -67,6 +69,7 @@ pub(super) async fn run(
         Ok(host) => Holder {
             host,
             hook,
+            keeper: Keeper::new(instance),
             addresses: BTreeMap::new(),
             releasing: BTreeMap::new(),
             tick: Instant::now(),
@@ -121,6 +124,7 @@ pub(super) async fn run(
 struct Holder {
     host: Host,
     hook: Option<PathBuf>,
+    keeper: Keeper,
     addresses: BTreeMap<IpAddr, Address>,
     /// The hooks of removed addresses: a `release` has to end before the `take` of a new one.
     releasing: BTreeMap<IpAddr, (Instant, Hook)>,
@@ -191,6 +195,7 @@ impl Holder {
             macs: None,
         };
         let (mut all, mut eligible) = (BTreeMap::new(), self.eligible.borrow().clone());
+        let mut standbys = BTreeSet::new();
         nodes.note_clients(&mut eligible.clients);
         eligible
             .nodes
@@ -214,6 +219,9 @@ impl Holder {
                 .map(|it| it.offer.and(nodes.underlay(it.name)))
                 .collect::<Option<_>>();
             state.step(spec, &mut round, peers.clone()).await;
+            if state.claim().is_holder() && !spec.is_on_all {
+                standbys.extend(heirs(&peers).map(|it| it.name.clone()));
+            }
             nodes.note_eligible(
                 state.claim(),
                 &peers,
@@ -222,6 +230,7 @@ impl Holder {
             let here = round.host.leased_to(*address);
             all.extend(others.map(|others| (*address, Holders { here, others })));
         }
+        self.keeper.follow(standbys, gossip).await;
         if wanted.addresses.is_empty() {
             (eligible, self.listeners) = Default::default();
         } else if let Some(topology) = topology {

@@ -1,5 +1,6 @@
 //! The command line and the environment.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
@@ -37,6 +38,8 @@ pub(crate) enum Command {
     Hold(PathBuf),
     /// Hold the sockets of the API; standard input is a connection to netd.
     HoldApi,
+    /// Prolong an instance's floating addresses after the end of standard input, unless gossip answers at one of these places.
+    HoldAddresses(String, Vec<SocketAddr>),
     /// Write the manual into a directory.
     Manual(PathBuf),
 }
@@ -52,6 +55,10 @@ impl Command {
             Some(("tunnel", it)) => Self::Tunnel(operand(it, "INSTANCE")),
             Some(("hold", it)) => Self::Hold(operand(it, "PLACE")),
             Some(("hold-api", _)) => Self::HoldApi,
+            Some(("hold-addresses", it)) => {
+                let heirs = it.get_many("STANDBY").into_iter().flatten();
+                Self::HoldAddresses(operand(it, "INSTANCE"), heirs.copied().collect())
+            }
             Some(("manual", it)) => Self::Manual(operand(it, "DIRECTORY")),
             Some((name, _)) => unreachable!("`command_line` has no subcommand {name}"),
         })
@@ -107,7 +114,7 @@ fn described(name: &'static str, about: &'static str, details: &str) -> clap::Co
     clap::Command::new(name).about(about).long_about(long)
 }
 
-fn hidden_commands() -> [clap::Command; 4] {
+fn hidden_commands() -> [clap::Command; 5] {
     let hidden = |name, operand: Arg, about: &'static str| {
         let command = clap::Command::new(name).hide(true);
         command.about(about).arg(operand.required(true))
@@ -129,6 +136,12 @@ fn hidden_commands() -> [clap::Command; 4] {
             path("PLACE").help("Its own socket, which tells instances apart in process lists"),
             "Keep the API's sockets open while netd restarts (internal; standard input is a connection to netd)",
         ),
+        hidden(
+            "hold-addresses",
+            Arg::new("INSTANCE"),
+            "Keep floating addresses if netd ends on their standbys, too (internal; standard input is a pipe from netd)",
+        )
+        .arg(Arg::new("STANDBY").num_args(0..).value_parser(value_parser!(SocketAddr)).help("The gossip address of a standby")),
         hidden(
             "manual",
             path("DIRECTORY"),

@@ -10,9 +10,11 @@ fn typed(line: &str) -> Given {
         | Command::Check(given)
         | Command::Shutdown(given)
         | Command::Cleanup(given, _) => given,
-        Command::Hold(_) | Command::HoldApi | Command::Tunnel(_) | Command::Manual(_) => {
-            Given::default()
-        }
+        Command::Hold(_)
+        | Command::HoldApi
+        | Command::HoldAddresses(..)
+        | Command::Tunnel(_)
+        | Command::Manual(_) => Given::default(),
     }
 }
 

@@ -25,7 +25,7 @@ unfiltered! {
     Endpoint, Feed<BuildEvent>, Feed<Catalog>, Feed<CatalogChange>, Feed<LogEvent>, Feed<PullEvent>, FileChange, FileStat, Finding, Flow, Host,
     ImageOutline, JoinTokens, KeyRotation, Member, Membership, Network, NetworkDetail, Node, PolicyRule, PolicySuggestion, Port, ProbeSent, Process,
     ProcessTable, Pruned, Reference, Sighting, Stack, Streams, Token, TokenSecret, Trace, UnlockKey, Usage, Vip,
-    String, VolumeOwner, Watched, StackHold, NodeAudit, BackupItem, BackupSnapshot, BackupStatus, Feed<BackupEvent>, RebalanceReport, Value,
+    String, VolumeOwner, Watched, StackHold, NodeAudit, BackupItem, BackupSnapshot, BackupStatus, Feed<BackupEvent>, RebalanceReport, RestoredCluster, Value,
 }
 
 impl<T: Filter> Filter for Vec<T> {

@@ -1,6 +1,7 @@
 //! Floating addresses: managers keep the list, and gossip tells who holds them.
 
 mod claims;
+pub(super) mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

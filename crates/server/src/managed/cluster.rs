@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::Accepted;
 use api::cluster::{
     Authority, Backup, Change, Cluster, ClusterSpec, Contents, Founding, JoinTokens, Joining,
     NodePlace, OldNode, Reference, Restoring, Rotation, Succession, UnlockKey,
@@ -102,7 +103,7 @@ pub(crate) async fn back_up(agent: &ThisNode) -> Result<Backup, Refusal> {
     Ok(Backup { data })
 }
 
-pub(crate) async fn restore(agent: &Handle, wanted: &Restoring) -> Result<Reference, Refusal> {
+pub(crate) async fn restore(agent: &Handle, wanted: &Restoring) -> Result<Accepted, Refusal> {
     restore_with(agent, wanted, None).await
 }
 
@@ -111,15 +112,19 @@ pub(super) async fn restore_with(
     agent: &Handle,
     wanted: &Restoring,
     source: Option<control::backups::RestoreSource>,
-) -> Result<Reference, Refusal> {
+) -> Result<Accepted, Refusal> {
     let before = state_file::read(&wanted.data.0);
+    let before = before.map_err(|error| Refusal::Unusable(error.to_string()))?;
+    let (used_addresses, warnings) = super::address::restore::in_use(&before.state).await;
     let restoring = cluster::RestoreRequest {
         source,
         address: place(&wanted.place)?,
-        before: before.map_err(|error| Refusal::Unusable(error.to_string()))?,
+        before,
+        used_addresses,
     };
     let node = membership(agent)?.restore(restoring).await?;
-    Ok(entered(agent, node).await)
+    let id = entered(agent, node).await.id;
+    Ok(Accepted { id, warnings })
 }
 
 pub(crate) async fn unlock(agent: &Handle, wanted: &UnlockKey) -> Result<Reference, Refusal> {

@@ -17,6 +17,7 @@ use swim::{Presence, Snapshot};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+pub(super) use self::lease::LONG_LEASE;
 use super::TICK;
 use super::hook::Hook;
 use super::nodes::has_heir;
@@ -263,7 +264,7 @@ impl Address {
         }
         self.broken_path = round
             .paths
-            .check(spec, round.nodes, peers)
+            .check(spec, round.nodes, &self.claim, peers)
             .map_err(|it| self.fail(it))?;
         if spec.is_on_all {
             return Ok((interface, 1));

@@ -141,6 +141,17 @@ impl<'a> Nodes<'a> {
         Some(self.topology?.nodes.get(node)?.address)
     }
 
+    /// The address at which a live node answers pings through the tunnel. One without an offer does not.
+    pub(super) fn tunnel_end(&self, node: IpAddr) -> Option<IpAddr> {
+        let topology = self.topology.filter(|it| it.ingress.is_some())?;
+        let (name, other) = topology.nodes.iter().find(|it| it.1.address == node)?;
+        let (presence, offer) = self.others.get(name)?;
+        let own = &topology.nodes.get(self.name)?.ingress;
+        let is_usable = |it: &IpAddr| own.iter().any(|own| own.is_ipv4() == it.is_ipv4());
+        let end = other.ingress.iter().copied().find(is_usable);
+        end.filter(|_| *presence == Presence::Alive && offer.is_some())
+    }
+
     /// The underlay addresses of the other live nodes.
     pub(super) fn alive(&self) -> BTreeSet<IpAddr> {
         let nodes = self
@@ -203,9 +214,13 @@ impl<'a> Nodes<'a> {
     }
 }
 
-/// Whether another live node has the address or can take it.
-pub(super) fn has_heir(peers: &[Peer<'_>]) -> bool {
+/// The other live nodes that have the address or can take it.
+pub(super) fn heirs<'a, 'b>(peers: &'a [Peer<'b>]) -> impl Iterator<Item = &'a Peer<'b>> {
     peers
         .iter()
-        .any(|it| it.is_alive && (it.claim.is_holder() || it.claim.stance == Stance::Standby))
+        .filter(|it| it.is_alive && (it.claim.is_holder() || it.claim.stance == Stance::Standby))
+}
+
+pub(super) fn has_heir(peers: &[Peer<'_>]) -> bool {
+    heirs(peers).next().is_some()
 }

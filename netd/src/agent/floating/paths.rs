@@ -1,17 +1,18 @@
 //! A node that cannot reach all backends leaves addresses to one that can.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
-use gossip::floating::{Peer, Stance};
+use dataplane::floating::reaches_any;
+use gossip::floating::{Claim, Peer, Stance};
 use model::ServiceName;
 use model::edge::Floating;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::nodes::Nodes;
-use super::probe::{Pending, Probe, UNHEARD};
+use super::nodes::{Nodes, heirs};
+use super::probe::UNHEARD;
 
 /// Interval of a node's pings, each to one other.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -19,18 +20,40 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const LOSSES: u32 = 5;
 /// Time for which a side without tasks leaves addresses to the other, which takes them once no machine answers.
 const VACANCY: Duration = Duration::from_secs(8);
+/// The part of a fault that tells of a broken path.
+const NO_ANSWER: &str = "has tasks, and does not answer its pings";
 
 /// A watch of the paths to the nodes with tasks. Gossip keeps a node alive as long as a third one reaches it.
 #[derive(Default)]
 pub(super) struct Paths {
-    /// The lost pings in a row, for each node.
-    losses: BTreeMap<IpAddr, u32>,
-    /// Whether any node has ever answered: a firewall may drop all pings.
+    /// The nodes whose last ping is lost.
+    losses: BTreeMap<IpAddr, Losses>,
+    /// Whether any node has ever answered directly: a firewall may drop all pings.
     has_answers: bool,
     /// Since when all nodes with tasks are lost, and answer no ping.
     stranded: Option<Instant>,
-    /// The last ping, with its node and time.
-    ping: Option<(Pending, IpAddr, Instant)>,
+    /// The last pings, and their time.
+    pings: Vec<(IpAddr, oneshot::Receiver<Reach>)>,
+    sent: Option<Instant>,
+    /// The node whose turn it has been.
+    turn: Option<IpAddr>,
+}
+
+/// The outcome of a ping.
+#[derive(Clone, Copy, Default)]
+struct Reach {
+    /// Whether the node answers at its underlay address.
+    is_direct: bool,
+    /// Whether it answers through the tunnel; without one, as `is_direct`.
+    is_usable: bool,
+}
+
+/// The lost pings in a row of one node.
+struct Losses {
+    count: u32,
+    /// The time at which that has last grown, up to [`LOSSES`].
+    since: Instant,
+    last: Reach,
 }
 
 impl Paths {
@@ -40,45 +63,43 @@ impl Paths {
         self.stranded.is_some()
     }
 
-    /// Pings the live nodes in turn, or the lost ones if only these have tasks, and stays with one that has begun to fail.
+    /// Pings the live nodes in turn, or the lost ones if only these have tasks, and besides all that have begun to fail.
     pub(super) fn tick(&mut self, nodes: &Nodes<'_>) {
-        if self
-            .ping
-            .as_ref()
-            .is_some_and(|(pending, _, sent)| sent.elapsed() < INTERVAL || pending.is_empty())
+        if self.sent.is_some_and(|it| it.elapsed() < INTERVAL)
+            || self.pings.iter().any(|it| it.1.is_empty())
         {
             return;
         }
-        let last = self.ping.take().map(|(mut pending, node, _)| {
-            if pending.try_recv() == Ok(Ok(())) {
-                self.has_answers = true;
-                self.losses.remove(&node);
-            } else {
-                *self.losses.entry(node).or_default() += 1;
-            }
-            node
-        });
+        for (node, mut pending) in std::mem::take(&mut self.pings) {
+            self.note(node, pending.try_recv().unwrap_or_default());
+        }
         let lost = nodes.lost_with_all_tasks();
-        let is_cut = |it| self.losses.get(it).is_some_and(|it| *it >= LOSSES);
+        let is_cut = |it| self.losses.get(it).is_some_and(|it| it.count >= LOSSES);
         let is_stranded = self.has_answers && !lost.is_empty() && lost.iter().all(is_cut);
         self.stranded = is_stranded.then(|| self.stranded.unwrap_or_else(Instant::now));
         let targets = if lost.is_empty() { nodes.alive() } else { lost };
         self.losses.retain(|it, _| targets.contains(it));
-        let next = targets
-            .iter()
-            .find(|it| Some(**it) > last)
-            .or(targets.first())
-            .copied();
-        self.ping = last
-            .filter(|it| self.losses.get(it).is_some_and(|it| *it < LOSSES))
-            .or(next)
-            .map(|node| {
-                let probe = Probe {
-                    needed: Some(vec![node]),
-                    ..Probe::default()
-                };
-                (probe.start(node, Arc::default()), node, Instant::now())
-            });
+        let next = targets.iter().find(|it| Some(**it) > self.turn);
+        self.turn = next.or(targets.first()).copied();
+        let failing = self.losses.iter().filter(|it| it.1.count < LOSSES);
+        let due = BTreeSet::from_iter(failing.map(|it| *it.0).chain(self.turn));
+        self.pings = due
+            .into_iter()
+            .map(|it| (it, ping(it, nodes.tunnel_end(it))))
+            .collect();
+        self.sent = Some(Instant::now());
+    }
+
+    fn note(&mut self, node: IpAddr, last: Reach) {
+        self.has_answers |= last.is_direct;
+        let earlier = self.losses.remove(&node);
+        if !last.is_usable {
+            let count = earlier.as_ref().map_or(1, |it| it.count + 1);
+            let since = earlier
+                .filter(|_| count > LOSSES)
+                .map_or_else(Instant::now, |it| it.since);
+            self.losses.insert(node, Losses { count, since, last });
+        }
     }
 
     /// Fails if a node with backends does not answer, and another can hold the address with more backends.
@@ -87,6 +108,7 @@ impl Paths {
         &self,
         spec: &Floating,
         nodes: &Nodes<'_>,
+        claim: &Claim,
         peers: &[Peer<'_>],
     ) -> Result<Option<String>, Stance> {
         if let Some(since) = self.stranded.filter(|_| peers.iter().any(may_take)) {
@@ -108,29 +130,51 @@ impl Paths {
         let cut = self
             .losses
             .iter()
-            .filter(|(_, count)| self.has_answers && **count >= LOSSES);
+            .filter(|(_, it)| self.has_answers && it.count >= LOSSES);
         let cut = cut
             .filter(|it| nodes.alive().contains(it.0))
-            .map(|it| (*it.0, nodes.backends(*it.0, own, is_forwarded)))
+            .map(|it| (*it.0, nodes.backends(*it.0, own, is_forwarded), it.1))
             .filter(|it| it.1 > 0)
             .max_by_key(|it| it.1);
-        let Some((node, backends)) = cut else {
+        let Some((node, backends, losses)) = cut else {
             return Ok(None);
         };
         // The path is broken for that node, too.
         let has_more = backends > nodes.backends(own, node, |_| true);
-        let is_heir = |it: &Peer<'_>| {
-            it.is_alive
-                && (it.claim.is_holder() || it.claim.stance == Stance::Standby)
-                && it.offer.is_some()
+        let is_better = |it: &Peer<'_>| {
+            let has_same_fault =
+                matches!(&it.claim.stance, Stance::Holder(fault) if fault.contains(NO_ANSWER));
+            it.offer.is_some()
+                && !(has_same_fault && claim.is_holder())
                 && (has_more || nodes.underlay(it.name) != Some(node))
         };
-        let fault = format!("{node} has tasks, and does not answer its pings");
-        if peers.iter().any(is_heir) {
+        // The others may have the same fault, and find it up to one turn later.
+        let turn = INTERVAL.saturating_mul(nodes.alive().len().try_into().unwrap_or(u32::MAX));
+        let is_early = claim.is_holder() && losses.since.elapsed() < 2 * INTERVAL + turn;
+        let mut fault = format!("{node} {NO_ANSWER}");
+        if losses.last.is_direct {
+            fault.push_str(" through the tunnel: see `netctl doctor`");
+        }
+        if !is_early && heirs(peers).any(is_better) {
             return Err(Stance::Unfit(fault));
         }
         Ok(Some(fault))
     }
+}
+
+/// A firewall may pass all but VXLAN, or all but pings.
+fn ping(node: IpAddr, tunnel_end: Option<IpAddr>) -> oneshot::Receiver<Reach> {
+    let (sender, pending) = oneshot::channel();
+    let answers = |address| reaches_any(&[address]).unwrap_or(false);
+    tokio::task::spawn_blocking(move || {
+        let is_direct = answers(node);
+        let is_usable = tunnel_end.map_or(is_direct, answers);
+        sender.send(Reach {
+            is_direct,
+            is_usable,
+        })
+    });
+    pending
 }
 
 /// Whether a lost node with tasks takes a vacant address. After a loss in one direction, its last claim may be that of a failed attempt.
@@ -144,7 +188,7 @@ fn may_take(peer: &Peer<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use gossip::floating::{Claim, Offer};
+    use gossip::floating::Offer;
 
     use super::*;
 

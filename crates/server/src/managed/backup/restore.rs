@@ -485,7 +485,7 @@ async fn take_over(session: &BackupSession, node: Id, picks: &[Pick]) -> Result<
 pub(crate) async fn cluster(
     agent: &ThisNode,
     request: &ClusterRestore,
-) -> Result<BackupSnapshot, Refusal> {
+) -> Result<api::RestoredCluster, Refusal> {
     let access = &request.repository;
     let repository = open(agent, access, &Activity::default())?;
     let mut all = repository.snapshots().await?;
@@ -519,6 +519,9 @@ pub(crate) async fn cluster(
         password: access.password.0.clone(),
         credentials: access.credentials.0.clone(),
     };
-    crate::managed::cluster::restore_with(agent, &restoring, Some(source)).await?;
-    Ok(snapshot.clone())
+    let restored = crate::managed::cluster::restore_with(agent, &restoring, Some(source)).await?;
+    Ok(api::RestoredCluster {
+        snapshot: snapshot.clone(),
+        warnings: restored.warnings,
+    })
 }

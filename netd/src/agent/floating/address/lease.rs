@@ -14,7 +14,7 @@ use crate::agent::floating::round::Round;
 /// Lease in seconds while another node can take over: two nodes answer for that long after netd has died.
 const SHORT_LEASE: u32 = 10;
 /// Lease in seconds otherwise: the address outlives an upgrade.
-const LONG_LEASE: u32 = 600;
+pub(in crate::agent::floating) const LONG_LEASE: u32 = 600;
 /// Announcements in consecutive ticks, after a change and in each [`REMINDER`].
 const ANNOUNCEMENTS: u32 = 5;
 /// Calls of the hook, one in each [`RETRY`], by which the stronger side undoes that of a node that is cut off.
