@@ -137,6 +137,7 @@ impl Migration {
             self.prepare_group(&survey, &secrets, group).await?;
         }
         for group in &mut waiting {
+            self.note_listeners(&survey, group).await?;
             journal.enter(&self.netd, group, Phase::Starting).await?;
             let moving = async {
                 self.create(&survey, &secrets, group).await?;
@@ -144,7 +145,6 @@ impl Migration {
                     self.note_specs(group).await?;
                     journal.enter(&self.netd, group, Phase::Starting).await?;
                     self.await_health(&survey, group).await?;
-                    self.await_listeners(Side::Netd, &survey, group).await?;
                 }
                 let now = self.survey().await?;
                 if !is_current(group, &now)
@@ -361,6 +361,7 @@ impl Migration {
             Ok(unsteady.into_iter().chain(findings.blockers).collect())
         })
         .await?;
+        self.await_listeners(Side::Netd, survey, group).await?;
         self.await_ports(survey, group, |it| {
             it.backends > 0 || group.services[&it.service].running == 0
         })

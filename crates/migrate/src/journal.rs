@@ -92,6 +92,9 @@ pub(crate) struct Member {
     #[serde(default)]
     pub(crate) is_loose: bool,
     pub(crate) volumes: BTreeSet<VolumeCopy>,
+    /// The TCP ports on which all its tasks have listened.
+    #[serde(default)]
+    pub(crate) listeners: BTreeSet<u16>,
     /// The name by which netd finds its image, if that is another.
     pub(crate) image: Option<String>,
     /// The ID of the image that its tasks have run in the swarm.

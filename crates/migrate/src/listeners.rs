@@ -1,11 +1,9 @@
-//! A task without a health check counts as healthy before it serves. The sockets of the old tasks show what it has to open.
-
-use std::collections::BTreeSet;
+//! A task without a health check counts as healthy before it serves. The sockets of the swarm's tasks show what it has to open.
 
 use futures_util::future::try_join_all;
 
 use crate::error::Result;
-use crate::journal::Group;
+use crate::journal::{Group, Member};
 use crate::objects::service_of_task;
 use crate::session::Migration;
 use crate::step::{Listener, Step};
@@ -13,40 +11,64 @@ use crate::survey::Survey;
 use crate::switch::Side;
 
 impl Migration {
-    /// Waits until each task of a cluster listens on the ports that all tasks of its service have in the other.
+    /// Records the ports that all of the swarm's tasks of a service have.
+    pub(crate) async fn note_listeners(&self, survey: &Survey, group: &mut Group) -> Result<()> {
+        let all = self
+            .listeners(Side::Swarm(survey.manager()), survey)
+            .await?;
+        for (name, member) in &mut group.services {
+            let own = all
+                .iter()
+                .filter(|it| service_of_task(&it.task) == Some(name));
+            let common = own.map(|it| it.ports.clone()).reduce(|all, it| &all & &it);
+            member.listeners = common.filter(|_| member.running > 0).unwrap_or_default();
+        }
+        Ok(())
+    }
+
+    /// Waits until each task of a cluster listens on those.
     pub(crate) async fn await_listeners(
         &self,
         side: Side<'_>,
         survey: &Survey,
         group: &Group,
     ) -> Result<()> {
-        let is_awaited = |name: &&String| !self.options.ignore.contains(&format!("tasks:{name}"));
+        if self.options.ignore.iter().any(|it| it == "listeners") {
+            return Ok(());
+        }
+        let is_awaited = |name: &str| !self.options.ignore.contains(&format!("tasks:{name}"));
         self.until(async || {
-            let asked = survey
-                .members()
-                .map(|it| self.on::<Vec<Listener>>(&it.1.node, Step::Listeners));
-            let all = Vec::from_iter(try_join_all(asked).await?.into_iter().flatten());
-            let services = group.services.keys().filter(is_awaited);
-            Ok(services
-                .flat_map(|it| late(&all, it, matches!(side, Side::Netd)))
+            let all = self.listeners(side, survey).await?;
+            let awaited = group.services.iter().filter(|it| is_awaited(it.0));
+            Ok(awaited
+                .filter_map(|(name, it)| late(&all, name, it))
                 .collect())
         })
         .await
     }
+
+    async fn listeners(&self, side: Side<'_>, survey: &Survey) -> Result<Vec<Listener>> {
+        let asked = survey
+            .members()
+            .map(|it| self.on::<Vec<Listener>>(&it.1.node, Step::Listeners));
+        let all = try_join_all(asked).await?.into_iter().flatten();
+        Ok(all
+            .filter(|it| it.is_in_netd == matches!(side, Side::Netd))
+            .collect())
+    }
 }
 
-fn late(all: &[Listener], service: &str, is_for_netd: bool) -> Vec<String> {
-    let tasks = all
-        .iter()
-        .filter(|it| service_of_task(&it.task) == Some(service));
-    let (new, old): (Vec<_>, Vec<_>) = tasks.partition(|it| it.is_in_netd == is_for_netd);
-    let ports = old.iter().map(|it| it.ports.clone());
-    let common: BTreeSet<u16> = ports.reduce(|all, it| &all & &it).unwrap_or_default();
-    let reason = |it: &&Listener| {
-        let port = common.difference(&it.ports).next()?;
-        Some(format!("{} does not listen on port {port} yet", it.task))
-    };
-    new.iter().filter_map(reason).collect()
+/// A reason unless a service has a task, and all have their ports. One that has ended has none.
+fn late(all: &[Listener], name: &str, member: &Member) -> Option<String> {
+    let own = Vec::from_iter(
+        all.iter()
+            .filter(|it| service_of_task(&it.task) == Some(name)),
+    );
+    let is_served = |port: &&u16| !own.is_empty() && own.iter().all(|it| it.ports.contains(port));
+    let port = member.listeners.iter().find(|it| !is_served(it))?;
+    (member.replicas != Some(0)).then(|| {
+        format!("{name} does not listen on port {port} in all tasks (or use --ignore listeners)")
+    })
 }
 
 #[cfg(test)]
@@ -54,23 +76,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_task_needs_the_ports_of_all_old_ones() {
-        let task = |task: &str, is_in_netd, ports: &[u16]| Listener {
-            task: task.to_owned(),
-            is_in_netd,
-            ports: ports.iter().copied().collect(),
+    fn a_service_is_late_without_a_task_or_with_one_that_lacks_a_port() {
+        let member = Member {
+            listeners: [80].into(),
+            ..Member::default()
         };
-        let all = [
-            task("web.1.a", false, &[80, 9000]),
-            task("web.2.b", false, &[80]),
-            task("web.1.c", true, &[80]),
-            task("web.2.d", true, &[]),
-            task("db.1.e", true, &[]),
-        ];
-        assert_eq!(
-            late(&all, "web", true),
-            ["web.2.d does not listen on port 80 yet"]
-        );
-        assert!(late(&all, "web", false).is_empty() && late(&all, "db", true).is_empty());
+        let is_late = |tasks: &[&[u16]]| {
+            let task = |ports: &&[u16]| Listener {
+                task: "web.1.a".to_owned(),
+                is_in_netd: true,
+                ports: ports.iter().copied().collect(),
+            };
+            late(&Vec::from_iter(tasks.iter().map(task)), "web", &member).is_some()
+        };
+        assert!(is_late(&[]) && is_late(&[&[80], &[81]]));
+        assert!(!is_late(&[&[80], &[80, 81]]));
     }
 }

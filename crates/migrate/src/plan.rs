@@ -423,6 +423,12 @@ impl Migration {
             remarks
                 .blockers
                 .extend(self.missing_paths(service, machine).await?);
+            for port in items(&task.ports)
+                .iter()
+                .filter(|it| !["", "0.0.0.0", "::"].contains(&text(&it["IP"])))
+            {
+                remarks.object(&self.options, "binding", format!("its port {} answers only on {}, and would on all addresses in netd: give it the label netd.ports.from", port["PublicPort"], text(&port["IP"])));
+            }
             if items(&task.ports).iter().any(|it| it["IP"] == "::") {
                 let step = Step::ProxiedPorts(task.clone().into());
                 for port in self.on::<Vec<u64>>(&machine.node, step).await? {

@@ -153,7 +153,12 @@ impl Migration {
             spec["Labels"] = json!(survey.copied_labels(theirs, machine));
             for (label, value) in theirs.spec["Labels"].as_object().into_iter().flatten() {
                 let known = &spec["Labels"][label];
-                if known != value {
+                if known.is_null() {
+                    (self.report)(format!(
+                        "node {} does not get {label}={value} after the first move, which could stop tasks: see `netctl node update --label-add`",
+                        machine.node.name
+                    ));
+                } else if known != value {
                     (self.report)(format!(
                         "node {} keeps {label}={known} in netd, and has {value} in the swarm",
                         machine.node.name

@@ -46,7 +46,7 @@ refuses 'only the swarm has autolock' migrate move web
 netctl cluster update --autolock &>/dev/null
 filter() { nsenter "--net=/run/netns/$LAB-n1" iptables -t raw "$1" PREROUTING -s 203.0.113.9 -j DROP; }
 filter -A
-refuses 'or redirects packets in PREROUTING' migrate move web
+refuses 'or translates packets in PREROUTING' migrate move web
 filter -D
 refuses 'no stack wbe' migrate move wbe
 for node in n1 n2; do on swarm/$node run --rm --network none -v twice:/data web:1 touch /data/file; done
@@ -163,7 +163,7 @@ swarm node update --availability active --label-rm disk n2 >/dev/null
 refuses 'on n2: its constraints exclude' migrate back db
 swarm node update --label-add disk=fast n2 >/dev/null
 swarm node update --label-add late=yes n2 >/dev/null
-prints '*n2 keeps late=null*' migrate prepare
+prints '*n2 does not get late=*' migrate prepare
 on swarm/n2 system prune --volumes -f >/dev/null
 refuses 'empty /data/unnamed' migrate back db
 migrate back db --ignore unnamed >&2
@@ -206,7 +206,7 @@ refuses 'volume disk has no service any more' migrate back disk
 swarm run --rm --network none -v quiet:/data web:1 touch /data/stale
 start quiet --constraint node.hostname==n2 --mount src=quiet,dst=/data web:1
 eventually in_swarm n2 quiet touch /data/current
-migrate move quiet | { grep -q 'stopping the swarm' && daemon kill n2 && sleep 2 && daemon start n2 && cat >&2; } || true
+migrate move quiet | { grep -q 'stopping the swarm' && daemon kill n2 && sleep 2 && daemon start n2 && touch restarted && cat >&2; } || test -e restarted
 eventually migrate back quiet
 eventually prints current in_swarm n2 quiet ls /data
 swarm service rm quiet >/dev/null

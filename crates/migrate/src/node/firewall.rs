@@ -11,7 +11,7 @@ const INTERFACES: [&str; 4] = ["-i", "-o", "iifname", "oifname"];
 /// Those of conditions on clients and ports.
 const SELECTORS: [&str; 7] = ["-s", "saddr", "-p", "l4proto", "dport", "-m", "xt"];
 
-/// The chains that drop, reject or redirect packets. A missing program has none.
+/// The chains that drop, reject or translate packets. A missing program has none.
 pub(super) async fn refusing_chains() -> BTreeSet<String> {
     let mut chains = BTreeSet::new();
     for (program, args) in [
@@ -40,7 +40,7 @@ fn read(rules: &str) -> BTreeSet<String> {
             _ => {}
         }
         let refuses = words.iter().any(|word| {
-            ["drop", "reject", "redirect", "dnat"]
+            ["drop", "reject", "redirect", "dnat", "snat"]
                 .iter()
                 .any(|it| word.eq_ignore_ascii_case(it))
         });
@@ -73,7 +73,9 @@ fn is_of_dockerd(chain: &str, words: &[&str]) -> bool {
             is_plain && from == to && is_bridge(to)
         }
         ("PREROUTING", [name]) => {
-            is_plain && is_bridge(name) && words.iter().any(|it| it.starts_with('!'))
+            words.iter().all(|it| !["-s", "saddr"].contains(it))
+                && is_bridge(name)
+                && words.iter().any(|it| it.starts_with('!'))
         }
         ("INPUT", _) => words
             .windows(2)

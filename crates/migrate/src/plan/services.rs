@@ -124,6 +124,12 @@ impl Check<'_> {
         if ports.any(|it| it["PublishMode"] == "host" && it["PublishedPort"].is_null()) {
             self.note("its automatic ports in host mode get other numbers");
         }
+        if items(&service.endpoint["Ports"])
+            .iter()
+            .any(|it| it["Protocol"] == "udp")
+        {
+            self.note("processes of the nodes with a socket connected to its UDP ports, such as log drivers, lose it until they connect again");
+        }
         let container = spec::container(&service.spec);
         let mut texts = ["Hosts", "Env", "Args"]
             .iter()
