@@ -109,7 +109,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         shows 'idle stays under audit: no task' netctl policy suggest; grep -q 'netd.policy: audit' shown
         grep -q 'no rule of shop_db names the jobs nightly' shown; netctl service rm nightly
 
-        shows 'does not cover its new port' netctl service update -d --policy enforce --allow-from-add api --publish-add 8099:8080 shop_db
+        shows 'does not cover its published port' netctl service update -d --policy enforce --allow-from-add api --publish-add 8099:8080 shop_db
         from_node() { docker run --rm --network host web:1 timeout 10 wget -qO- http://$1; }
         soon from_node 127.0.0.1:8099
         ingress=$(netctl task inspect shop_db.1 | awk '/^Network ingress/ {sub(",", "", $3); print $3}')

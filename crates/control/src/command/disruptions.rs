@@ -104,7 +104,7 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     warnings
 }
 
-/// A warning of the new ports by which all clients reach a service with a list.
+/// A warning of a port by which all clients reach a service with a list, if either is new.
 fn unguarded_targets(state: &State, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     let is_known = |port: &PublishSpec| {
         old.endpoint
@@ -112,13 +112,14 @@ fn unguarded_targets(state: &State, old: &ServiceSpec, new: &ServiceSpec) -> Opt
             .iter()
             .any(|it| has_same_target(it, port))
     };
+    let had_list = Access::of(state, old).has_clients();
     let port = new
         .endpoint
         .ports
         .iter()
-        .find(|it| new.clients(it).is_empty() && !is_known(it))?;
+        .find(|it| new.clients(it).is_empty() && !(had_list && is_known(it)))?;
     Access::of(state, new).has_clients().then(|| {
-        format!("{FROM} of {} does not cover its new port to {}, which is open to all tasks and machines: see `from` and {}", new.name, port.target, ServiceSpec::PORTS_FROM)
+        format!("{FROM} of {} does not cover its published port to {}, which is open to all tasks and machines: see `from` and {}", new.name, port.target, ServiceSpec::PORTS_FROM)
     })
 }
 

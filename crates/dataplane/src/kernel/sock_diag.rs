@@ -83,7 +83,7 @@ pub(crate) fn close_udp_sockets(cookies: &BTreeSet<u64>) -> io::Result<usize> {
 pub(crate) struct Established {
     pub(crate) local: Place,
     pub(crate) remote: Place,
-    /// Whether a socket listens at the local end.
+    /// Whether a socket listens at the local end, or the ports show that one has.
     pub(crate) is_accepted: bool,
 }
 
@@ -92,7 +92,7 @@ pub(crate) struct Established {
 /// # Errors
 /// As [`close_tcp_sockets`].
 pub(crate) fn close_connections(is_meant: impl Fn(&Established) -> bool) -> io::Result<usize> {
-    let mut listeners = Listeners::default();
+    let mut listeners = Listeners::new();
     each_tcp_socket(|body| listeners.add(body))?;
     close_matching(protocol::TCP, &[], |body| {
         read_ends(body).is_some_and(|(state, local, remote)| {
@@ -106,7 +106,7 @@ pub(crate) fn close_connections(is_meant: impl Fn(&Established) -> bool) -> io::
 /// # Errors
 /// The kernel rejects the request.
 pub(crate) fn connections() -> io::Result<Vec<(Established, TrafficCount)>> {
-    let (mut listeners, mut all) = (Listeners::default(), Vec::new());
+    let (mut listeners, mut all) = (Listeners::new(), Vec::new());
     each_tcp_socket(|body| {
         listeners.add(body);
         let ends =
@@ -119,23 +119,39 @@ pub(crate) fn connections() -> io::Result<Vec<(Established, TrafficCount)>> {
 }
 
 /// The addresses of listening sockets; `None` for a wildcard.
-#[derive(Default)]
-struct Listeners(BTreeSet<(Option<IpAddr>, u16)>);
+struct Listeners {
+    bound: BTreeSet<(Option<IpAddr>, u16)>,
+    /// The lowest port that the namespace gives to its own connections.
+    first_ephemeral: u16,
+}
 
 impl Listeners {
+    fn new() -> Self {
+        let range = super::sysctl::read("net/ipv4/ip_local_port_range")
+            .ok()
+            .flatten();
+        let first = range.and_then(|it| it.split_whitespace().next()?.parse().ok());
+        Self {
+            bound: BTreeSet::new(),
+            first_ephemeral: first.unwrap_or(0),
+        }
+    }
+
     fn add(&mut self, body: &[u8]) {
         if let Some((LISTEN, local, _)) = read_ends(body) {
             let address = Some(local.ip()).filter(|it| !it.is_unspecified());
-            self.0.insert((address, local.port()));
+            self.bound.insert((address, local.port()));
         }
     }
 
     fn connection(&self, local: Place, remote: Place) -> Established {
-        let has = |address| self.0.contains(&(address, local.port()));
+        let has = |address| self.bound.contains(&(address, local.port()));
+        let has_listened =
+            local.port() < self.first_ephemeral && remote.port() >= abi::ReplyKey::FIRST_EPHEMERAL;
         Established {
             local,
             remote,
-            is_accepted: has(None) || has(Some(local.ip())),
+            is_accepted: has(None) || has(Some(local.ip())) || has_listened,
         }
     }
 }

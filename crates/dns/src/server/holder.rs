@@ -4,6 +4,7 @@
 //!
 //! It ends when it has nothing to hold: namespaces that are gone take their sockets with them.
 
+mod answers;
 mod client;
 mod held;
 mod message;

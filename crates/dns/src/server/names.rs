@@ -61,7 +61,8 @@ impl Names {
         let (said, heard) = watch::channel(None);
         let counters = Arc::new(Counters::default());
         let shared = Arc::clone(&counters);
-        let holder = holder::Client::new(instance, node.clone(), upstream.clone());
+        let reports = observer.as_ref().map(|it| it.reports.clone());
+        let holder = holder::Client::new(instance, node.clone(), upstream.clone(), reports);
         let serve = move || {
             let mut context = ServerContext::new(&upstream, shared);
             context.observer = observer;

@@ -23,9 +23,11 @@ use rustix::net::{
 };
 use tracing::warn;
 
+use super::answers;
 use super::held::Held;
 use super::message::{self, Message};
 use super::saved::{self, Names};
+use crate::server::observer::Resolved;
 use crate::server::thread::LOOK;
 
 /// Where holders are found.
@@ -38,6 +40,8 @@ const PAUSES: u32 = 10;
 
 /// How long the holder may take for an answer.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
+type Reports = tokio::sync::mpsc::Sender<Resolved>;
 
 /// The holder of an instance, as netd has it.
 #[derive(Debug)]
@@ -57,8 +61,13 @@ enum HolderCommand {
 
 impl Client {
     /// Takes over what the holder has, if there is one. `node` and `upstream` are what it has to know to
-    /// answer in netd's place.
-    pub(crate) fn new(instance: &str, node: NodeName, upstream: Vec<SocketAddr>) -> Self {
+    /// answer in netd's place, and `reports` gets the answers that it has given.
+    pub(crate) fn new(
+        instance: &str,
+        node: NodeName,
+        upstream: Vec<SocketAddr>,
+        reports: Option<Reports>,
+    ) -> Self {
         let place = Path::new(DIRECTORY).join(format!("{instance}{SUFFIX}"));
         let (holder, left) = match meet(&place) {
             Ok((holder, left)) => (Some(holder), left),
@@ -74,6 +83,7 @@ impl Client {
             looked: Instant::now(),
             node,
             upstream,
+            reports,
             unsaved: None,
             saved: None,
             due: Instant::now(),
@@ -134,6 +144,7 @@ struct Keeper {
     node: NodeName,
     /// The resolvers to ask instead of the node's own.
     upstream: Vec<SocketAddr>,
+    reports: Option<Reports>,
     /// The names in force, if they are not saved yet.
     unsaved: Option<Arc<Index>>,
     /// The names that the present holder has.
@@ -216,6 +227,11 @@ impl Keeper {
     fn look(&mut self) {
         self.looked = Instant::now();
         self.held.look();
+        if let Some(reports) = &self.reports {
+            for answer in answers::take(&self.place) {
+                drop(reports.blocking_send(answer));
+            }
+        }
         if let Some(process) = &mut self.process {
             // One that has ended waits to be asked for its status.
             let _ = process.try_wait();

@@ -33,6 +33,7 @@ pub(super) fn path(place: &Path) -> PathBuf {
 pub(super) fn remove(place: &Path) {
     // There need not be any.
     let _ = fs::remove_file(path(place));
+    let _ = fs::remove_file(super::answers::path(place));
 }
 
 impl Names {

@@ -43,8 +43,10 @@ impl Serving {
                 .send(ServerCommand::Serve(task, sockets.try_clone().ok()?))
                 .ok()?;
         }
+        let observer = super::answers::record(place, served.clone()).ok();
         let serve = move || {
-            let context = ServerContext::new(&upstream, Arc::new(Counters::default()));
+            let mut context = ServerContext::new(&upstream, Arc::new(Counters::default()));
+            context.observer = observer;
             // Without a thread queries wait, as they do without names.
             let _ = thread::run(received, views, context);
         };
