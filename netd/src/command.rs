@@ -33,7 +33,9 @@ pub(crate) fn run(command: Command) -> Result<()> {
         }
         Command::Hold(place) => hold(&place),
         Command::HoldApi => sockets::holder::run().context("hold the sockets of the API"),
-        Command::HoldAddresses(instance, heirs) => agent::floating::keeper::run(&instance, heirs),
+        Command::HoldAddresses(instance, heirs, is_routed) => {
+            agent::floating::keeper::run(&instance, heirs, is_routed)
+        }
         Command::Tunnel(instance) => encrypt(&instance),
         Command::Manual(directory) => {
             clap_mangen::generate_to(command_line(), directory).context("write the manual")

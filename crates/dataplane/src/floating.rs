@@ -216,13 +216,21 @@ impl Host {
         Ok(())
     }
 
-    /// Renews all leases that the node has now.
+    /// Renews the leases of those of these addresses that the node still has.
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub async fn prolong(&mut self, seconds: u32) -> Result<(), FloatingError> {
+    pub async fn prolong(
+        &mut self,
+        addresses: &[IpAddr],
+        seconds: u32,
+    ) -> Result<(), FloatingError> {
         self.observe().await?;
-        for it in &self.leased {
+        for it in self
+            .leased
+            .iter()
+            .filter(|it| addresses.contains(&it.address.ip()))
+        {
             let place = (it.index, it.address.ip());
             let leased = self.netlink.lease_address(place, self.mark, seconds);
             leased.await.map_err(refused)?;
@@ -260,6 +268,12 @@ impl Host {
 /// When the kernel refuses a raw socket.
 pub fn reaches_any(nodes: &[IpAddr]) -> io::Result<bool> {
     Ok(ping::ping(nodes, 0)?.values().any(|it| it.small || it.full))
+}
+
+/// Whether this node's own firewall keeps it from pinging an address.
+#[must_use]
+pub fn is_ping_forbidden(address: IpAddr) -> bool {
+    ping::is_forbidden(address)
 }
 
 /// The neighbour that has an address in one of this node's subnets.

@@ -603,7 +603,7 @@ fn an_address_prefers_a_standby_that_admits_the_same_clients() -> Result<()> {
         run_in(&lab, &script)?;
     }
     let script = "avoided() { netctl address ls --no-trunc | grep -c 'n3: its address_hook or ingress_from is not that of n2' | grep 4; }
-        soon avoided; netctl node update --availability drain n2";
+        soon avoided; netctl address ls --no-trunc | grep different; netctl node update --availability drain n2";
     run_in(&lab, script)?;
     wait_holders(&lab, &all, &["n1"])?;
     run_in(

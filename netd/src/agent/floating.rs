@@ -68,8 +68,8 @@ pub(super) async fn run(
     let mut holder = match Host::open(&instance) {
         Ok(host) => Holder {
             host,
+            keeper: Keeper::new(instance, hook.is_some()),
             hook,
-            keeper: Keeper::new(instance),
             addresses: BTreeMap::new(),
             releasing: BTreeMap::new(),
             tick: Instant::now(),
@@ -172,6 +172,7 @@ impl Holder {
         let leased = self.host.leased();
         self.release_removed(wanted).await?;
         let Some((gossip, snapshot)) = gossip else {
+            self.keeper.end().await;
             return Ok(());
         };
         let nodes = Nodes::new(

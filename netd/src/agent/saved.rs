@@ -28,6 +28,8 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
     /// Loads the file with this name from a state directory. A read error is logged.
     pub(super) fn load(state_dir: &Path, name: &str) -> Self {
         let file = state_dir.join(dataplane::DAEMON_STATE_DIR).join(name);
+        // The file may be missing, or lack its room.
+        let mut is_saved = false;
         let value = match spare(&file)
             .and_then(fs::read)
             .or_else(|_| fs::read(&file))
@@ -37,14 +39,14 @@ impl<T: Clone + Default + PartialEq + Serialize + DeserializeOwned> Saved<T> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => T::default(),
             Err(error) => {
                 error!(file = %file.display(), %error, "cannot read the file: starting without its contents");
+                is_saved = true;
                 T::default()
             }
         };
         Self {
             file,
             value: value.into(),
-            // The file may be missing, or lack its room.
-            is_saved: false,
+            is_saved,
         }
     }
 

@@ -38,8 +38,8 @@ pub(crate) enum Command {
     Hold(PathBuf),
     /// Hold the sockets of the API; standard input is a connection to netd.
     HoldApi,
-    /// Prolong an instance's floating addresses after the end of standard input, unless gossip answers at one of these places.
-    HoldAddresses(String, Vec<SocketAddr>),
+    /// Prolong an instance's floating addresses after the end of standard input, if no netd is at these places of gossip; true with a hook.
+    HoldAddresses(String, Vec<SocketAddr>, bool),
     /// Write the manual into a directory.
     Manual(PathBuf),
 }
@@ -57,7 +57,11 @@ impl Command {
             Some(("hold-api", _)) => Self::HoldApi,
             Some(("hold-addresses", it)) => {
                 let heirs = it.get_many("STANDBY").into_iter().flatten();
-                Self::HoldAddresses(operand(it, "INSTANCE"), heirs.copied().collect())
+                Self::HoldAddresses(
+                    operand(it, "INSTANCE"),
+                    heirs.copied().collect(),
+                    it.get_flag("routed"),
+                )
             }
             Some(("manual", it)) => Self::Manual(operand(it, "DIRECTORY")),
             Some((name, _)) => unreachable!("`command_line` has no subcommand {name}"),
@@ -141,7 +145,8 @@ fn hidden_commands() -> [clap::Command; 5] {
             Arg::new("INSTANCE"),
             "Keep floating addresses if netd ends on their standbys, too (internal; standard input is a pipe from netd)",
         )
-        .arg(Arg::new("STANDBY").num_args(0..).value_parser(value_parser!(SocketAddr)).help("The gossip address of a standby")),
+        .arg(Arg::new("STANDBY").num_args(0..).value_parser(value_parser!(SocketAddr)).help("The gossip address of a standby"))
+        .arg(Arg::new("routed").long("routed").action(ArgAction::SetTrue).help("Do not ask the link for another holder")),
         hidden(
             "manual",
             path("DIRECTORY"),

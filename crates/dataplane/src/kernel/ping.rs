@@ -69,6 +69,14 @@ pub(crate) fn ping(peers: &[IpAddr], mtu: u32) -> io::Result<BTreeMap<IpAddr, Pi
     Ok(answers)
 }
 
+/// Whether the chain `output` of a firewall drops an echo request.
+pub(crate) fn is_forbidden(peer: IpAddr) -> bool {
+    IcmpSocket::open(peer.is_ipv4()).is_ok_and(|it| {
+        let (packet, target) = (it.request(0, &[]), SocketAddr::new(peer, 0));
+        sendto(&it.socket, &packet, SendFlags::empty(), &target) == Err(rustix::io::Errno::PERM)
+    })
+}
+
 /// A raw ICMP socket with its echo identifier.
 #[derive(Debug)]
 pub(super) struct IcmpSocket {

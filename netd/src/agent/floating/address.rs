@@ -259,7 +259,8 @@ impl Address {
                 .is_some_and(|it| round.nodes.has_closer_heir(it, peers))
         {
             return Err(Stance::Unfit(format!(
-                "its address_hook or ingress_from is not that of {holder}"
+                "{} {holder}",
+                Stance::OTHER_SETTINGS
             )));
         }
         self.broken_path = round

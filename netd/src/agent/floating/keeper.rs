@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use dataplane::floating::Host;
+use dataplane::floating::{Host, owner};
 use model::NodeName;
 use swim::Cluster;
 use tokio::net::TcpStream;
@@ -27,14 +27,16 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The daemon's end of that process.
 pub(super) struct Keeper {
     instance: String,
+    has_hook: bool,
     heirs: BTreeSet<NodeName>,
     process: Option<Child>,
 }
 
 impl Keeper {
-    pub(super) const fn new(instance: String) -> Self {
+    pub(super) const fn new(instance: String, has_hook: bool) -> Self {
         Self {
             instance,
+            has_hook,
             heirs: BTreeSet::new(),
             process: None,
         }
@@ -45,10 +47,8 @@ impl Keeper {
         if heirs == self.heirs {
             return;
         }
+        self.end().await;
         self.heirs = heirs;
-        if let Some(mut process) = self.process.take() {
-            drop(process.kill().await);
-        }
         if self.heirs.is_empty() {
             return;
         }
@@ -57,6 +57,7 @@ impl Keeper {
         let started = Command::new("/proc/self/exe")
             .arg0("netd")
             .args(["hold-addresses", &self.instance])
+            .args(self.has_hook.then_some("--routed"))
             .args(heirs.map(|it| it.address.to_string()))
             .env_clear()
             .current_dir("/")
@@ -69,29 +70,49 @@ impl Keeper {
             .inspect_err(|error| warn!(%error, "cannot start `netd hold-addresses`"))
             .ok();
     }
+
+    pub(super) async fn end(&mut self) {
+        self.heirs.clear();
+        if let Some(mut process) = self.process.take() {
+            drop(process.kill().await);
+        }
+    }
 }
 
-/// Waits for the end of standard input, which is that of netd. `heirs` are addresses of gossip.
+/// Waits for the end of standard input, which is that of netd. `heirs` are addresses of gossip. Where addresses are
+/// routed by a cloud, the link answers for all.
 ///
 /// # Errors
 /// When the kernel refuses.
-pub(crate) fn run(instance: &str, heirs: Vec<SocketAddr>) -> Result<()> {
+pub(crate) fn run(instance: &str, heirs: Vec<SocketAddr>, is_routed: bool) -> Result<()> {
     io::copy(&mut io::stdin(), &mut io::sink()).context("wait for netd")?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
     runtime.context("start the runtime")?.block_on(async {
         sleep(TAKEOVER).await;
-        let has_netd = |it| async move {
-            matches!(
-                timeout(CONNECT_TIMEOUT, TcpStream::connect(it)).await,
-                Ok(Ok(_))
-            )
-        };
-        let answers = JoinSet::from_iter(heirs.into_iter().map(has_netd));
-        if !answers.join_all().await.contains(&true) {
-            Host::open(instance)?.prolong(LONG_LEASE).await?;
+        let answers = JoinSet::from_iter(heirs.into_iter().map(lacks_netd))
+            .join_all()
+            .await;
+        if answers.is_empty() || answers.contains(&false) {
+            return Ok(());
         }
-        Ok(())
+        let mut host = Host::open(instance)?;
+        host.observe().await?;
+        let is_free = move |it| async move {
+            (is_routed || !matches!(owner(it).await, Ok(Some(_)))).then_some(it)
+        };
+        let free = JoinSet::from_iter(host.leased().into_iter().map(is_free))
+            .join_all()
+            .await;
+        Ok(host
+            .prolong(&Vec::from_iter(free.into_iter().flatten()), LONG_LEASE)
+            .await?)
     })
+}
+
+/// Silence proves nothing: this node may be the one that is cut off.
+async fn lacks_netd(gossip: SocketAddr) -> bool {
+    let answer = timeout(CONNECT_TIMEOUT, TcpStream::connect(gossip)).await;
+    matches!(answer, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use dataplane::floating::reaches_any;
+use dataplane::floating::{is_ping_forbidden, reaches_any};
 use gossip::floating::{Claim, Peer, Stance};
 use model::ServiceName;
 use model::edge::Floating;
@@ -30,6 +30,8 @@ pub(super) struct Paths {
     losses: BTreeMap<IpAddr, Losses>,
     /// Whether any node has ever answered directly: a firewall may drop all pings.
     has_answers: bool,
+    /// Whether any has through the tunnel.
+    has_tunnel_answers: bool,
     /// Since when all nodes with tasks are lost, and answer no ping.
     stranded: Option<Instant>,
     /// The last pings, and their time.
@@ -44,7 +46,9 @@ pub(super) struct Paths {
 struct Reach {
     /// Whether the node answers at its underlay address.
     is_direct: bool,
-    /// Whether it answers through the tunnel; without one, as `is_direct`.
+    /// Whether it was asked through the tunnel.
+    has_tunnel: bool,
+    /// Whether it answers there; without one, as `is_direct`.
     is_usable: bool,
 }
 
@@ -92,6 +96,7 @@ impl Paths {
 
     fn note(&mut self, node: IpAddr, last: Reach) {
         self.has_answers |= last.is_direct;
+        self.has_tunnel_answers |= last.is_usable;
         let earlier = self.losses.remove(&node);
         if !last.is_usable {
             let count = earlier.as_ref().map_or(1, |it| it.count + 1);
@@ -127,10 +132,10 @@ impl Paths {
                 .get(name.as_str())
                 .is_some_and(|it| it.as_ref().is_none_or(|it| !it.is_empty()))
         };
-        let cut = self
-            .losses
-            .iter()
-            .filter(|(_, it)| self.has_answers && it.count >= LOSSES);
+        let cut = self.losses.iter().filter(|(_, it)| {
+            (self.has_answers || self.has_tunnel_answers && it.last.has_tunnel)
+                && it.count >= LOSSES
+        });
         let cut = cut
             .filter(|it| nodes.alive().contains(it.0))
             .map(|it| (*it.0, nodes.backends(*it.0, own, is_forwarded), it.1))
@@ -168,9 +173,12 @@ fn ping(node: IpAddr, tunnel_end: Option<IpAddr>) -> oneshot::Receiver<Reach> {
     let answers = |address| reaches_any(&[address]).unwrap_or(false);
     tokio::task::spawn_blocking(move || {
         let is_direct = answers(node);
-        let is_usable = tunnel_end.map_or(is_direct, answers);
+        let is_usable = tunnel_end.map_or(is_direct, |it| {
+            answers(it) || is_direct && is_ping_forbidden(it)
+        });
         sender.send(Reach {
             is_direct,
+            has_tunnel: tunnel_end.is_some(),
             is_usable,
         })
     });

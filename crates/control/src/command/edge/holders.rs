@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use model::edge::HostPort;
+use model::edge::{ForwardedPorts, HostPort};
 use model::spec::{Availability, ServiceSpec};
 
 use super::{BadEdge, ports};
@@ -145,12 +145,12 @@ impl NodeChange<'_> {
             format!("no other node can hold address {address}")
         } else {
             left_servers(state, (address, floating), node, &heirs)
-                .or_else(|| report.unequal_settings.clone())
-                .filter(|_| is_holder)?
+                .filter(|_| is_holder)
+                .or_else(|| report.unequal_settings.clone())?
         };
         leaves.then_some(AddressLoss {
             text,
-            is_refused: is_excluded,
+            is_refused: is_excluded && (is_holder || heirs.is_empty()),
         })
     }
 
@@ -224,8 +224,13 @@ pub fn unreached_services(
     let names = Vec::from_iter(all.map(|it| it.spec.name.as_str()));
     (!names.is_empty()).then(|| {
         format!(
-            "the address does not reach the ports of {} in host mode",
-            names.join(", ")
+            "the address does not reach the ports of {} in host mode{}",
+            names.join(", "),
+            if floating.ports == ForwardedPorts::All {
+                ports::UNTIL_JOIN
+            } else {
+                ""
+            }
         )
     })
 }

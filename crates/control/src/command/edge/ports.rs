@@ -17,6 +17,10 @@ use crate::state::{Refusal, State};
 /// The first format with them.
 pub const ADDRESS_PORTS_SINCE: Format = Format::new(9);
 
+/// The end of a warning about a private service.
+pub(super) const UNTIL_JOIN: &str =
+    "; a node that joins can end that: to keep ports closed, use --forward or `from`";
+
 /// Replaces the ports of an address, and returns that.
 ///
 /// # Errors

@@ -75,10 +75,7 @@ impl Claims {
             let presence = snapshot.liveness.get(name).map(|it| it.presence);
             if *name == own || presence == Some(Presence::Alive) {
                 claims.is_complete &= claim.is_some();
-                if claim
-                    .as_ref()
-                    .is_some_and(|it| it.is_holder() || it.stance == Stance::Standby)
-                {
+                if claim.as_ref().is_some_and(may_hold) {
                     claims
                         .offers
                         .extend(Offer::read(table).map(|it| (name.to_string(), it)));
@@ -212,5 +209,13 @@ impl Claims {
                 Stance::Conflict(owner) => Some(owner.as_str()),
                 Stance::Holder(_) | Stance::Standby | Stance::Unfit(_) => None,
             })
+    }
+}
+
+fn may_hold(claim: &Claim) -> bool {
+    match &claim.stance {
+        Stance::Holder(_) | Stance::Standby => true,
+        Stance::Unfit(reason) => reason.starts_with(Stance::OTHER_SETTINGS),
+        Stance::Conflict(_) => false,
     }
 }
