@@ -1,5 +1,7 @@
 //! Floating addresses: moves, drains, partitions and losses under established connections.
 
+mod paths;
+
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -371,41 +373,6 @@ fn an_address_stays_with_the_stronger_side() -> Result<()> {
     lab.down()
 }
 
-/// Drops VXLAN packets between the nodes, as a security group does.
-fn filter_tunnel(lab: &Lab, selector: &str) -> Result<()> {
-    let rule = format!("{selector} udp dport 4789 drop");
-    let table = format!(
-        "table bridge cloud {{ chain fw {{ type filter hook forward priority 0; {rule}; }}; }}"
-    );
-    command::run_inside(&lab.namespace("wire"), "nft", &[&table]).map(drop)
-}
-
-#[test]
-fn an_address_leaves_a_broken_path_unless_all_have_it() -> Result<()> {
-    if !can_make_labs() {
-        return Ok(());
-    }
-    let lab = started(Spec::new(&Spec::unique_name("served"), 3))?;
-    let address = [lab.underlay().host(50)[0]];
-    let run = |script: &str| run_in(&lab, &format!("V4={}; {script}", address[0]));
-    run("netctl address create $V4 --constraint node.hostname!=n3; netctl address move $V4 n1")?;
-    filter_tunnel(&lab, &format!("ip daddr {}", lab.vtep("n3")?))?;
-    run(&format!(
-        r#"stays() {{ ip -n {} address show to $V4 | grep -q inet || exit 1; }}
-        has_noticed() {{ stays; netctl address ls --no-trunc | grep 'n1: .*through the tunnel.*n2: '; }}
-        soon has_noticed; for _ in $(seq 30); do stays; sleep 0.2; done"#,
-        lab.namespace("n1")
-    ))?;
-    command::run_inside(
-        &lab.namespace("wire"),
-        "nft",
-        &["delete table bridge cloud"],
-    )?;
-    filter_tunnel(&lab, &format!("ip daddr {}", lab.vtep("n1")?))?;
-    wait_holders(&lab, &address, &["n2"])?;
-    lab.down()
-}
-
 #[test]
 fn an_address_outlasts_the_end_of_netd_on_all_its_nodes() -> Result<()> {
     if !can_make_labs() {
@@ -451,63 +418,6 @@ fn a_restored_cluster_takes_only_the_addresses_that_are_free() -> Result<()> {
     run_in(&lab, &script)?;
     wait_holders(&lab, &[free], &["n2"])?;
     ensure!(lab.netctl("n2", &["address", "ls", "-q"])?.trim() == free.to_string());
-    lab.down()
-}
-
-#[test]
-fn an_address_goes_to_the_end_of_a_broken_path_that_has_the_backends() -> Result<()> {
-    if !can_make_labs() {
-        return Ok(());
-    }
-    let lab = Lab::started(Spec {
-        mode: Mode::Cluster { managers: 1 },
-        ..Spec::new(&Spec::unique_name("cut"), 3)
-    })?;
-    let address = [lab.underlay().host(50)[0]];
-    run_in(
-        &lab,
-        &format!(
-            "V4={}
-        netctl service create --name proxy --mode global --publish published=443,target=80,mode=host sleep 600
-        netctl service create --name app --constraint node.hostname==n2 --publish 8080:80 sleep 600
-        netctl address create $V4 --constraint node.hostname!=n3; netctl address move $V4 n1",
-            address[0],
-        ),
-    )?;
-    let (from, to) = (lab.vtep("n1")?, lab.vtep("n2")?);
-    filter_tunnel(&lab, &format!("ip saddr {from} ip daddr {to}"))?;
-    wait_holders(&lab, &address, &["n2"])?;
-    lab.down()
-}
-
-#[test]
-fn a_majority_without_tasks_leaves_an_address_to_the_other_side() -> Result<()> {
-    if !can_make_labs() {
-        return Ok(());
-    }
-    let lab = Lab::started(Spec {
-        mode: Mode::Cluster { managers: 1 },
-        ..Spec::new(&Spec::unique_name("idle"), 3)
-    })?;
-    let address = [lab.underlay().host(50)[0]];
-    run_in(
-        &lab,
-        &format!(
-            r#"V4={}; nft() {{ ip netns exec {} nft "$@"; }}
-        netctl service create --name app --constraint node.hostname==n2 --publish 8080:80 sleep 600
-        netctl address create $V4; netctl address move $V4 n1; netctl address create 203.0.113.50 --mode all
-        nft "table ip cut {{ chain in {{ type filter hook input priority 0; ip saddr $NODE icmp type echo-request counter; }}; }}"
-        pinged() {{ nft list table ip cut | grep 'packets [1-9]'; }}
-        soon pinged; nft add rule ip cut in iifname eth0 drop"#,
-            address[0],
-            lab.namespace("n2")
-        ),
-    )?;
-    wait_holders(&lab, &address, &["n2"])?;
-    let script = r#"has() { ip -n $N3 address show to 203.0.113.50 | grep inet; }; has
-        ip netns exec $N3 nft 'table ip cut { chain in { type filter hook input priority 0; iifname eth0 drop; }; }'
-        soon not has"#;
-    run_in(&lab, &format!("N3={}; {script}", lab.namespace("n3")))?;
     lab.down()
 }
 

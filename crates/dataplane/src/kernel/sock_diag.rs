@@ -360,6 +360,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn ports_show_the_direction_once_the_listener_is_closed() {
+        let listeners = Listeners {
+            bound: BTreeSet::new(),
+            first_ephemeral: 32768,
+        };
+        let is_accepted = |local, remote| {
+            let [local, remote] = [local, remote].map(|it| Place::from(([10, 0, 0, 2], it)));
+            listeners.connection(local, remote).is_accepted
+        };
+        assert!(is_accepted(6100, 40000));
+        assert!(!is_accepted(40000, 50000) && !is_accepted(665, 2049));
+    }
+
+    #[test]
     fn malformed_netlink_messages_are_skipped() {
         let inner = attribute(7, &[1, 2, 3, 4]);
         let bytes = [attribute(3, &[0; 8]), attribute(9 | 1 << 15, &inner)].concat();

@@ -121,7 +121,7 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
         }
     }
     if !facts.chains.is_empty() && groups.iter().any(|it| it.phase == Phase::Swarm) {
-        remarks.object(options, "chains", format!("{node}: the firewall refuses or translates packets in {}, and no rule holds for netd's published ports, nor one about dockerd's bridges or subnets for its tasks: see the labels netd.ports.from and netd.allow.to", list(&facts.chains)));
+        remarks.object(options, "chains", format!("{node}: the firewall refuses or translates packets in {}, and no rule holds for netd's published ports, nor one about dockerd's bridges or subnets for the outbound traffic of its tasks: see the labels netd.ports.from and netd.allow.to", list(&facts.chains)));
     }
     if !facts.settings.is_empty() {
         remarks.notes.insert(format!(
