@@ -30,7 +30,10 @@ fn the_command_line_is_sound() {
 #[test]
 fn every_subcommand_is_read() {
     for command in command_line().get_subcommands() {
-        let operand = command.get_positionals().map(|_| "x");
+        let operand = command
+            .get_positionals()
+            .filter(|it| it.is_required_set())
+            .map(|_| "x");
         let words = ["netd", command.get_name()].into_iter().chain(operand);
         let read = Command::read(&command_line().get_matches_from(words)).unwrap();
         let name = command.get_name().replace('-', "");
