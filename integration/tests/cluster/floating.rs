@@ -519,6 +519,8 @@ fn an_address_prefers_a_standby_that_admits_the_same_clients() -> Result<()> {
     run_in(
         &lab,
         "soon sh -c '$netctl address ls --no-trunc | grep different'
+        netctl node update --label-add edge=yes n3; netctl address create 203.0.113.50 --mode all --constraint node.labels.edge==yes
+        netctl node update --label-add edge=yes n2 2>&1 | grep 'lacks the ingress_from'
         netctl node update --availability drain n1 2>&1 | grep 'admit different clients'",
     )?;
     lab.down()

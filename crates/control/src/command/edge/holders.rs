@@ -27,6 +27,8 @@ pub struct AddressReport {
     pub unfit: BTreeSet<String>,
     /// A note if a standby would serve it otherwise than the holder.
     pub unequal_settings: Option<String>,
+    /// The nodes, eligible or not, that would serve it otherwise than a holder.
+    pub unlike_holder: BTreeSet<String>,
     /// The ports that a holder or standby keeps for its own servers, each with such a node.
     pub kept_ports: BTreeMap<HostPort, String>,
 }
@@ -90,11 +92,15 @@ pub fn address_losses(
     changes
         .flat_map(|change| {
             Vec::from_iter(
-                change.of_holder().into_iter().chain(
-                    state
-                        .all::<Service>()
-                        .filter_map(|it| change.of_service(&it.spec)),
-                ),
+                change
+                    .of_holder()
+                    .into_iter()
+                    .chain(change.of_standby())
+                    .chain(
+                        state
+                            .all::<Service>()
+                            .filter_map(|it| change.of_service(&it.spec)),
+                    ),
             )
         })
         .collect()
@@ -151,6 +157,17 @@ impl NodeChange<'_> {
         leaves.then_some(AddressLoss {
             text,
             is_refused: is_excluded && (is_holder || heirs.is_empty()),
+        })
+    }
+
+    /// The node has become eligible, and would admit other clients or tell no cloud.
+    fn of_standby(&self) -> Option<AddressLoss> {
+        let (name, report) = (&self.node.description.hostname, self.report);
+        let is_new =
+            !report.admits(self.floating, self.before) && report.admits(self.floating, self.node);
+        (is_new && report.unlike_holder.contains(name)).then(|| AddressLoss {
+            text: format!("{name} can take address {}, and lacks the ingress_from or address_hook of its holder", self.address),
+            is_refused: true,
         })
     }
 

@@ -30,6 +30,8 @@ pub(super) struct Claims {
     pub(super) last_holders: Vec<String>,
     /// The offers of the live nodes that have the address or could take it.
     offers: BTreeMap<String, Offer>,
+    /// Those of the other live nodes.
+    other_offers: BTreeMap<String, Offer>,
     /// Whether every live node has a claim.
     pub(super) is_complete: bool,
     pub(super) highest_term: u64,
@@ -75,11 +77,12 @@ impl Claims {
             let presence = snapshot.liveness.get(name).map(|it| it.presence);
             if *name == own || presence == Some(Presence::Alive) {
                 claims.is_complete &= claim.is_some();
-                if claim.as_ref().is_some_and(may_hold) {
-                    claims
-                        .offers
-                        .extend(Offer::read(table).map(|it| (name.to_string(), it)));
-                }
+                let offers = if claim.as_ref().is_some_and(may_hold) {
+                    &mut claims.offers
+                } else {
+                    &mut claims.other_offers
+                };
+                offers.extend(Offer::read(table).map(|it| (name.to_string(), it)));
                 claims.alive.extend(claim.map(|it| (name.to_string(), it)));
             }
         }
@@ -125,7 +128,17 @@ impl Claims {
             .iter()
             .flat_map(|(node, it)| it.kept_ports.iter().map(|it| (*it, node.clone())));
         let faulty = self.alive.iter().filter(|it| matches!(&it.1.stance, Stance::Unfit(reason) if ![Floating::DRAINED, Floating::UNMATCHED].contains(&&**reason)));
+        let holders = Vec::from_iter(
+            self.holder_names()
+                .into_iter()
+                .filter_map(|it| self.offers.get(it)),
+        );
+        let unlike = self
+            .other_offers
+            .iter()
+            .filter(|it| holders.iter().any(|holder| !it.1.can_replace(holder)));
         AddressReport {
+            unlike_holder: unlike.map(|it| it.0.clone()).collect(),
             unfit: faulty.map(|it| it.0.clone()).collect(),
             unequal_settings: self.unequal_settings(),
             kept_ports: kept.collect(),
