@@ -1,5 +1,8 @@
 //! Network policy: the rules of services, the traffic without a rule, and rules for that traffic.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
@@ -77,6 +80,9 @@ pub struct NodeAudit {
     pub observed_ms: u64,
     /// Why records are missing; `null` if none are.
     pub gap: Option<String>,
+    /// The names by which its tasks have recently found addresses outside.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub names: BTreeMap<String, Vec<IpAddr>>,
 }
 
 /// Labels for the services under audit.
@@ -87,7 +93,7 @@ pub struct PolicySuggestion {
     pub services: Vec<SuggestedLabels>,
     /// The present `netd.allow.from` of the stack's networks, by their full names. A deploy without it removes it.
     #[serde(default)]
-    pub networks: std::collections::BTreeMap<String, String>,
+    pub networks: BTreeMap<String, String>,
     /// Time of the oldest traffic that has added a rule.
     pub since: Option<Timestamp>,
     /// Nodes that have not answered, and traffic that has got no rule.

@@ -127,6 +127,8 @@ fn admits_here(net: NetId, flags: u8, header: &Header, server: &Address, port: u
         .is_some_and(|it| **it & ReplyKey::SERVED != ReplyKey::SERVED);
     // Either of two peers with one port may begin, so an audit counts their replies too.
     if is_reply && (flags & endpoint::AUDIT == 0 || port != header.source_port) {
+        // A subscriber only listens.
+        keys.note_datagram(known, 0);
         return true;
     }
     let is_admitted = judge(keys, flags, server);

@@ -36,9 +36,20 @@ pub(super) struct DataplaneView {
     pub(super) policies: Arc<TaskPolicies>,
     /// Those of them that the kernel audits.
     pub(super) audited: Arc<TaskPolicies>,
+    pub(super) resolved: Arc<crate::desired::ResolvedNames>,
 }
 
 impl DataplaneView {
+    fn with_names(&self, mut audits: Vec<api::NodeAudit>) -> Vec<api::NodeAudit> {
+        for audit in &mut audits {
+            let names = self.resolved.get(&audit.service).into_iter().flatten();
+            audit.names = names
+                .map(|(name, it)| (name.clone(), it.keys().copied().collect()))
+                .collect();
+        }
+        audits
+    }
+
     /// Moves the kernel's denials to their file; `None` without a data plane.
     pub(super) fn read_denials(
         &self,
@@ -96,7 +107,8 @@ fn answer(view: &DataplaneView, question: Question) {
         Question::Denials(to) => send(to, view.read_denials(false).map(|it| Ok(it?.denials()))),
         Question::Audits(to) => send(
             to,
-            view.read_denials(true).map(|it| Ok(it?.audits(now_ms()))),
+            view.read_denials(true)
+                .map(|it| Ok(view.with_names(it?.audits(now_ms())))),
         ),
         Question::Loads(to) => send(
             to,

@@ -177,6 +177,7 @@ impl NodeAgent {
                 traffic: Arc::default(),
                 denials: Arc::new(DenialLog::load(&config.state_dir).into()),
                 audited: Arc::default(),
+                resolved: Arc::default(),
                 policies: Arc::default(),
             })),
             traffic_read: Instant::now(),

@@ -218,6 +218,7 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]
             warnings.push(format!("{name} has {host} in /etc/hosts, and asks no DNS server for it: add {address} to {TO}"));
         }
     }
+    warnings.extend(host_settings(spec, &policy));
     for network in networks(state, spec).map(|it| &it.spec) {
         if policy.is_audit && matches!(Policy::of_network(network), Ok(Some(_))) {
             warnings.push(format!("under audit, {name} is open to all members of network {}, whatever its {FROM} says", network.name));
@@ -236,6 +237,28 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]
         warnings.extend(inside.map(|it| format!("rule `{}` in {TO} of {name} has no effect inside network {}: name the client in {FROM} of the server", it.text, network.name)));
     }
     warnings
+}
+
+/// Warnings for the settings of a container with which allowed traffic is refused.
+fn host_settings(spec: &ServiceSpec, policy: &Policy) -> Vec<String> {
+    let (name, Some(container)) = (&spec.name, &spec.task.process.container) else {
+        return Vec::new();
+    };
+    let is_named = |host: &&String| {
+        policy
+            .to
+            .iter()
+            .flatten()
+            .any(|it| it.peer.has_name(&host.to_ascii_lowercase()))
+    };
+    let hosts = container.gateway_hosts.iter().filter(is_named);
+    let hosts = hosts.map(|it| format!("{name} has {it} in /etc/hosts, and asks no DNS server for it: add the nodes' subnet to {TO}"));
+    let range = container.sysctls.get("net.ipv4.ip_local_port_range");
+    let first = range.and_then(|it| it.split_whitespace().next()?.parse::<u16>().ok());
+    let replies = (policy.from.is_some() && first.is_some_and(|it| it < 32768)).then(|| {
+        format!("with its ip_local_port_range, {name} needs a rule without ports in {FROM} for replies of UDP servers on ports from 32768")
+    });
+    hosts.chain(replies).collect()
 }
 
 /// Warnings for the options and rules of a network that have no effect.

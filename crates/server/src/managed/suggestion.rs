@@ -1,10 +1,11 @@
 //! The rules that audited traffic needs, and whether their record is complete.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::SystemTime;
 
 use api::{Denial, Denials, NodeAudit, PolicySuggestion, SuggestedLabels};
-use control::{Network, Service, State, TaskState, stack_of};
+use control::{Network, Node, Service, State, TaskState, stack_of};
 use model::Id;
 use model::policy::{CONTAINER, Destination, Rule, TaskPolicy};
 use model::spec::ServiceSpec;
@@ -54,7 +55,8 @@ pub(crate) async fn suggest(
         ..PolicySuggestion::default()
     };
     for (spec, policy) in audited {
-        let mut labels = labels(spec, policy, &denials, &mut suggestion);
+        let aliases = aliases(&state, spec, &audits);
+        let mut labels = labels(spec, policy, (&denials, &aliases), &mut suggestion);
         add_audits(&mut labels, &state, spec, &audits);
         labels.gaps.extend(missing.iter().cloned());
         suggestion
@@ -83,10 +85,61 @@ fn network_lists(state: &State, stack: Option<&str>) -> BTreeMap<String, String>
         .collect()
 }
 
+/// The peers that a rule names in place of an address, which may change.
+type Aliases = BTreeMap<IpAddr, BTreeSet<String>>;
+
+/// The names that a service has looked up, and for `host-gateway` all nodes.
+fn aliases(state: &State, spec: &ServiceSpec, audits: &[(Id, Vec<NodeAudit>)]) -> Aliases {
+    let (mut aliases, own) = (Aliases::new(), identity(spec));
+    let audits = audits
+        .iter()
+        .flat_map(|it| &it.1)
+        .filter(|it| it.service == own);
+    for (name, addresses) in audits
+        .flat_map(|it| &it.names)
+        .filter(|it| is_host_name(it.0))
+    {
+        for address in addresses {
+            aliases.entry(*address).or_default().insert(name.clone());
+        }
+    }
+    if spec
+        .task
+        .process
+        .container
+        .iter()
+        .any(|it| !it.gateway_hosts.is_empty())
+    {
+        let nodes = Vec::from_iter(state.all::<Node>().map(|it| it.status.address));
+        let peers = BTreeSet::from_iter(nodes.iter().map(|it| peer(*it)));
+        aliases.extend(nodes.into_iter().map(|it| (it, peers.clone())));
+    }
+    aliases
+}
+
+/// Other names of DNS would break the list.
+fn is_host_name(name: &str) -> bool {
+    let is_label = |it: &str| {
+        it.bytes()
+            .all(|it| it.is_ascii_alphanumeric() || it == b'-')
+    };
+    name.split('.').all(is_label)
+        && name
+            .rsplit_once('.')
+            .is_some_and(|it| it.1.starts_with(char::is_alphabetic))
+}
+
+fn peer(address: IpAddr) -> String {
+    match address {
+        IpAddr::V4(it) => it.to_string(),
+        IpAddr::V6(it) => format!("[{it}]"),
+    }
+}
+
 fn labels(
     spec: &ServiceSpec,
     policy: Policy,
-    denials: &[Denial],
+    (denials, aliases): (&[Denial], &Aliases),
     suggestion: &mut PolicySuggestion,
 ) -> SuggestedLabels {
     let own = identity(spec);
@@ -119,9 +172,24 @@ fn labels(
             }
             continue;
         };
-        if denial.outside { &mut to } else { &mut from }.insert(rule);
+        match denial.server.parse().ok().filter(|_| denial.outside) {
+            None => drop(from.insert(rule)),
+            Some(address) => to.extend(destinations(&rule, address, aliases)),
+        }
         let since = suggestion.since.get_or_insert(denial.first);
         since.0 = since.0.min(denial.first.0);
+    }
+    if to.iter().any(|it| {
+        it.starts_with('[')
+            || it
+                .split(':')
+                .next()
+                .is_some_and(|it| it.parse::<IpAddr>().is_ok())
+    }) {
+        suggestion.warnings.push(format!(
+            "{} gets rules with addresses, which miss a name that gets another, and a node that joins",
+            spec.name
+        ));
     }
     let [from, to] = [(texts(policy.from), from), (texts(policy.to), to)].map(|(present, new)| {
         let all = &present | &new;
@@ -140,6 +208,14 @@ fn labels(
         to,
         observed_seconds: None,
         gaps,
+    }
+}
+
+/// The rules that stand for one with an address.
+fn destinations(rule: &str, address: IpAddr, aliases: &Aliases) -> Vec<String> {
+    match aliases.get(&address).zip(rule.strip_prefix(&peer(address))) {
+        Some((peers, ports)) => peers.iter().map(|it| format!("{it}{ports}")).collect(),
+        None => vec![rule.to_owned()],
     }
 }
 
@@ -277,4 +353,25 @@ fn list(rules: BTreeSet<String>) -> String {
         return "none".to_owned();
     }
     Vec::from_iter(rules).join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_takes_the_place_of_its_address() {
+        let [named, other] = ["2001:db8::1", "192.0.2.1"].map(|it| it.parse().unwrap());
+        let aliases = [(named, ["api.example.com".to_owned()].into())].into();
+        assert_eq!(
+            destinations("[2001:db8::1]:53/udp", named, &aliases),
+            ["api.example.com:53/udp"]
+        );
+        assert_eq!(
+            destinations("192.0.2.1:80", other, &aliases),
+            ["192.0.2.1:80"]
+        );
+        let names = ["api.example.com", "a,b.example.com", "db", "192.0.2.1"];
+        assert_eq!(names.map(is_host_name), [true, false, false, false]);
+    }
 }

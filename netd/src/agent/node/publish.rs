@@ -144,6 +144,7 @@ impl NodeAgent {
                 reader,
                 audited,
                 policies: policies.clone(),
+                resolved: self.policies.input().resolved,
                 denials: view.denials.clone(),
                 topology: self.current.clone(),
                 traffic: view.traffic.clone(),
