@@ -57,12 +57,16 @@ fn from_network(skb: Skb, iface: &Iface, header: &mut Header) -> Result<Verdict,
     if header.source != iface.v4 && header.source != iface.v6 {
         return Err(DropReason::SpoofedSource);
     }
+    // The node forwards this for another host, such as a container of dockerd, and has put its own address on it.
+    if iface.flags & iface::NODE != 0 && header.may_open() && skb.socket().is_null() {
+        return Err(DropReason::CrossNetwork);
+    }
     let net = iface.net;
     // Rejected rather than dropped, so that connections to a removed task end at once.
     let Some(target) = recent::endpoint(net, &header.destination) else {
         return answer::reject(skb, header, DropReason::NoEndpoint, reply_path(skb, iface));
     };
-    policy::expect_replies(skb, net, iface.flags, header);
+    policy::expect_replies(skb, net, iface.flags, header, target);
     let (server, port) = (&header.destination, header.destination_port);
     if policy::refuses(net, target.flags, header, server, port) {
         return answer::reject(skb, header, DropReason::Policy, reply_path(skb, iface));

@@ -10,7 +10,7 @@ use abi::{
     Address, Affinity, AffinityKey, Backend, DropCounter, DropReason, EncryptedNetwork, Endpoint,
     EndpointKey, ErrorCredit, Flow, FlowKey, FragmentKey, FragmentPorts, Header, Iface, Load,
     Locality, NetId, Netns, Network, Probe, PublishedKey, Quote, Service, ServiceKey, Settings,
-    SocketTranslation, SocketTranslations, Vtep,
+    SocketRole, SocketTranslation, SocketTranslations, Vtep,
 };
 use aya_ebpf::{
     bindings::BPF_F_NO_PREALLOC,
@@ -119,9 +119,9 @@ pub(crate) static DATAGRAMS: HashMap<u64, u32, 65_536, GROWS> = HashMap::new();
 #[btf_map]
 pub(crate) static UNCONNECTED: SkStorage<SocketTranslations> = SkStorage::new();
 
-/// Marks the UDP sockets that were bound to an ephemeral port by its number before their task had a policy.
+/// Only few sockets have one.
 #[btf_map]
-pub(crate) static SERVERS: SkStorage<u32> = SkStorage::new();
+pub(crate) static ROLES: SkStorage<SocketRole> = SkStorage::new();
 
 #[btf_map]
 pub(crate) static DROPS: PerCpuArray<DropCounter, { DropReason::EARLY as usize }> =

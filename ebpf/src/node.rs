@@ -102,7 +102,7 @@ pub(crate) fn from_node(
             ReplyPath::Overlay { net, vtep },
         );
     }
-    policy::expect_replies(skb, net, iface::NODE, header);
+    policy::expect_replies(skb, net, iface::NODE, header, &target);
     deliver::to_endpoint(skb, net, &target)
 }
 

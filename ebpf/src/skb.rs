@@ -8,7 +8,7 @@ mod head;
 use abi::{Bytes, DropReason, Family, Head};
 use aya_ebpf::{
     EbpfContext,
-    bindings::{__sk_buff, BPF_F_PSEUDO_HDR, bpf_adj_room_mode::BPF_ADJ_ROOM_MAC},
+    bindings::{__sk_buff, BPF_F_PSEUDO_HDR, bpf_adj_room_mode::BPF_ADJ_ROOM_MAC, bpf_sock},
     helpers::generated::{
         bpf_csum_update, bpf_l4_csum_replace, bpf_skb_adjust_room, bpf_skb_change_tail,
         bpf_skb_load_bytes, bpf_skb_pull_data, bpf_skb_store_bytes,
@@ -72,6 +72,15 @@ impl Skb {
     #[inline(always)]
     pub(crate) fn raw(self) -> *mut __sk_buff {
         self.raw
+    }
+
+    /// The socket that has sent the packet, or null. A packet keeps it through a veth pair.
+    #[inline(always)]
+    pub(crate) fn socket(self) -> *mut bpf_sock {
+        // SAFETY: the context is that of this run.
+        let field = unsafe { &raw const (*self.raw()).__bindgen_anon_2 };
+        // SAFETY: as above; the union has one member of use.
+        unsafe { field.cast::<*mut bpf_sock>().read_volatile() }
     }
 
     field!(

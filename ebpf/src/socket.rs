@@ -19,11 +19,15 @@ pub(crate) mod send;
 pub(crate) mod traffic;
 mod translation;
 
-use abi::{DropReason, Netns};
+use abi::{DropReason, Netns, SocketRole};
 use aya_ebpf::helpers::generated::bpf_set_retval;
 
 pub(crate) use self::dial::Dial;
-use crate::{drops, maps::NETNS, trace};
+use crate::{
+    drops,
+    maps::{NETNS, ROLES},
+    trace,
+};
 
 /// Allows the system call.
 const ALLOW: i32 = 1;
@@ -61,6 +65,15 @@ fn netns(dial: Dial) -> Option<&'static Netns> {
     // SAFETY: the pointer came from the map during this run. A value that user space replaces at the
     // same moment may be read half old, half new: each network of either is one of the namespace's.
     Some(unsafe { &*netns })
+}
+
+/// The socket's role, which begins as all zero; `None` if the socket's memory limit is reached.
+#[inline(always)]
+fn role(dial: Dial) -> Option<&'static mut SocketRole> {
+    // SAFETY: the context is that of this run, and so is its socket.
+    let role = unsafe { ROLES.get_or_insert_ptr_mut(&dial.context(), None) };
+    // SAFETY: what belongs to a socket outlives the run, and the kernel holds the socket's lock.
+    unsafe { role.as_mut() }
 }
 
 /// Fails the system call with `error`, and counts it.

@@ -95,6 +95,7 @@ pub(super) fn services(count: u32) -> Desired {
             algorithm: Algorithm::RoundRobin,
             affinity_seconds: 0,
             returns_direct: false,
+            is_forwarded: false,
             rate: None,
             handover: None,
             from: Vec::new(),

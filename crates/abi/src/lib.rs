@@ -68,7 +68,7 @@ pub use service::{
     AllowedKey, Backend, PublishedKey, Service, ServiceKey, backend_state, service_flag,
 };
 pub use socket::{
-    Netns, NetnsNetwork, SocketTranslation, SocketTranslations, netns, netns_network,
+    Netns, NetnsNetwork, SocketRole, SocketTranslation, SocketTranslations, netns, netns_network,
 };
 pub use traffic::{TrafficCount, TrafficKey};
 pub use verdict::{Action, Verdict};

@@ -147,6 +147,8 @@ pub mod service_flag {
     pub const SHARED: u32 = 1 << 29;
     /// So does every packet without a flow, and the node's sockets are left alone.
     pub const STANDBY: u32 = 1 << 30;
+    /// The node's sockets are left alone, since the list is that of another node.
+    pub const NOT_FOR_NODE: u32 = 1 << 31;
 }
 
 /// Value of `backends`, keyed by the cluster-wide backend number (u32, never 0).

@@ -80,6 +80,20 @@ pub struct SocketTranslation {
 
 const _: () = assert!(size_of::<SocketTranslation>() == 48);
 
+/// Value of `roles`: the facts about a task's datagram socket that tell its requests from its answers.
+#[repr(C)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SocketRole {
+    /// The last backend on an ephemeral port to which it has sent by a VIP.
+    pub backend: Address,
+    /// That port.
+    pub port: u16,
+    /// 1 if it was bound to an ephemeral port by its number before its task had a policy.
+    pub is_server: u16,
+}
+
+const _: () = assert!(size_of::<SocketRole>() == 20);
+
 /// Value of `unconnected`: translations of a datagram socket that sends without connecting.
 #[repr(C)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

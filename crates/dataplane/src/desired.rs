@@ -275,6 +275,8 @@ pub struct Service {
     /// Clients allowed to connect to a published port; empty for all. Prefixes of the other address
     /// family are ignored.
     pub from: Vec<IpNetwork>,
+    /// Whether it stands for a port of other nodes, so that `from` holds for this one's processes, too.
+    pub is_forwarded: bool,
     /// The limit of each client's new connections to a published port.
     pub rate: Option<Rate>,
     /// For a published port that another program serves, too.

@@ -267,7 +267,20 @@ impl Host {
 /// # Errors
 /// When the kernel refuses a raw socket.
 pub fn reaches_any(nodes: &[IpAddr]) -> io::Result<bool> {
-    Ok(ping::ping(nodes, 0)?.values().any(|it| it.small || it.full))
+    Ok(!answering(nodes)?.is_empty())
+}
+
+/// Those of the addresses that answer a ping.
+///
+/// # Errors
+/// When the pings cannot be sent.
+pub fn answering(addresses: &[IpAddr]) -> io::Result<Vec<IpAddr>> {
+    let (v4, v6): (Vec<_>, Vec<_>) = addresses.iter().partition(|it| it.is_ipv4());
+    let answers = ping::ping(&v4, 0)?.into_iter().chain(ping::ping(&v6, 0)?);
+    Ok(answers
+        .filter(|(_, it)| it.small || it.full)
+        .map(|it| it.0)
+        .collect())
 }
 
 /// Whether this node's own firewall keeps it from pinging an address.

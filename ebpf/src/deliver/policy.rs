@@ -7,11 +7,11 @@
 )]
 
 use abi::{
-    Address, DenialCount, DenialKey, EndpointKey, Header, Identity, NetId, PrefixKey, ReplyKey,
-    RuleKey, endpoint, iface, protocol,
+    Address, DenialCount, DenialKey, Endpoint, EndpointKey, EndpointKind, Header, Identity, NetId,
+    PrefixKey, ReplyKey, RuleKey, SocketRole, endpoint, iface, protocol,
 };
 use aya_ebpf::{
-    bindings::{BPF_ANY, BPF_NOEXIST, bpf_sock},
+    bindings::{BPF_ANY, BPF_NOEXIST},
     btf_maps::{HashMap, LpmTrie, LruHashMap, PerCpuArray, lpm_trie::Key},
     helpers::generated::{bpf_map_lookup_elem, bpf_sk_fullsock, bpf_sk_storage_get},
     macros::btf_map,
@@ -21,7 +21,7 @@ use crate::{
     atomic,
     drops::now_ns,
     global::global,
-    maps::{ADDRESSES, GROWS, SERVERS, slot},
+    maps::{ADDRESSES, GROWS, ROLES, slot},
     skb::Skb,
 };
 
@@ -86,9 +86,9 @@ pub(crate) fn confines_to_replies(
 
 /// Lets replies to a datagram pass, if it is from a task with a policy or from a node.
 #[inline(always)]
-pub(crate) fn expect_replies(skb: Skb, net: NetId, flags: u32, header: &Header) {
+pub(crate) fn expect_replies(skb: Skb, net: NetId, flags: u32, header: &Header, target: &Endpoint) {
     if flags & (iface::GUARDED | iface::NODE) != 0 && header.protocol == protocol::UDP {
-        note_request(skb, net, flags, header);
+        note_request(skb, net, flags, header, target.kind);
     }
 }
 
@@ -101,7 +101,7 @@ global! {
     fn may_answer(net: NetId, flags: u32, header: &Header, server: &Address) -> bool
         = may_answer_here as policy_lets_answer;
 
-    fn note_request(skb: Skb, net: NetId, flags: u32, header: &Header) -> bool
+    fn note_request(skb: Skb, net: NetId, flags: u32, header: &Header, target: u8) -> bool
         = note_request_here as policy_note_request;
 }
 
@@ -115,9 +115,13 @@ fn admits_here(net: NetId, flags: u8, header: &Header, server: &Address, port: u
     };
     keys.set_rule(net, header, port);
     keys.rule.client = keys.identity(net, &header.source);
-    let may_be_reply =
-        header.protocol == protocol::UDP && !has_server_ports(port, header.source_port);
-    let known = if may_be_reply {
+    let is_datagram = header.protocol == protocol::UDP;
+    // Most of these go to a server, which keeps no record of its clients.
+    let is_rule_first = !is_datagram || has_server_ports(port, header.source_port);
+    if is_rule_first && is_allowed(keys, server) {
+        return true;
+    }
+    let known = if is_datagram {
         keys.exchange(header, server, port)
     } else {
         None
@@ -131,16 +135,17 @@ fn admits_here(net: NetId, flags: u8, header: &Header, server: &Address, port: u
         keys.note_datagram(known, 0);
         return true;
     }
-    let is_admitted = judge(keys, flags, server);
-    if may_be_reply && is_admitted && !is_reply {
+    let is_admitted =
+        !is_rule_first && is_allowed(keys, server) || keys.deny(flags & endpoint::AUDIT != 0);
+    if !is_rule_first && is_admitted && !is_reply {
         keys.note_datagram(known, ReplyKey::SERVED);
     }
     is_admitted
 }
 
-/// Whether the packet of `keys.rule` passes.
+/// Whether a rule allows the packet of `keys.rule`. If not, `keys.denial` has its two sides.
 #[inline(always)]
-fn judge(keys: &mut Keys, flags: u8, server: &Address) -> bool {
+fn is_allowed(keys: &mut Keys, server: &Address) -> bool {
     keys.rule.server = keys.identity(keys.rule.net, server);
     if (keys.rule.client.is_service() && keys.rule.client.is(&keys.rule.server)) || keys.has_rule()
     {
@@ -151,9 +156,10 @@ fn judge(keys: &mut Keys, flags: u8, server: &Address) -> bool {
     if keys.has_rule() {
         return true;
     }
+    keys.rule.client = keys.denial.client;
     keys.denial.server = keys.rule.server;
     keys.denial.address = Address::UNSPECIFIED;
-    keys.deny(flags & endpoint::AUDIT != 0)
+    false
 }
 
 #[inline(always)]
@@ -199,10 +205,10 @@ fn may_answer_here(net: NetId, flags: u32, header: &Header, server: &Address) ->
     keys.set_rule(net, header, header.destination_port);
     keys.rule.client = keys.identity(net, server);
     if header.protocol == protocol::UDP
-        && keys
-            .exchange(header, &header.destination, header.destination_port)
-            .is_some_and(|it| *it & ReplyKey::SERVED != ReplyKey::SERVED)
+        && let Some(known) = keys.exchange(header, &header.destination, header.destination_port)
+        && *known & ReplyKey::SERVED != ReplyKey::SERVED
     {
+        keys.note_datagram(Some(known), 0);
         return true;
     }
     keys.denial.client = keys.rule.client;
@@ -212,12 +218,9 @@ fn may_answer_here(net: NetId, flags: u32, header: &Header, server: &Address) ->
 }
 
 #[inline(always)]
-fn note_request_here(skb: Skb, net: NetId, flags: u32, header: &Header) -> bool {
-    let (own, other) = (header.source_port, header.destination_port);
-    let is_answer = || {
-        other >= ReplyKey::FIRST_EPHEMERAL && (has_server_ports(own, other) || is_from_server(skb))
-    };
-    if !header.has_transport() || (flags & iface::NODE == 0 && is_answer()) {
+fn note_request_here(skb: Skb, net: NetId, flags: u32, header: &Header, target: u8) -> bool {
+    let is_to_task = flags & iface::NODE == 0 && target != EndpointKind::Vip as u8;
+    if !header.has_transport() || (is_to_task && is_answer(skb, header)) {
         return false;
     }
     let Ok(keys) = slot(&POLICY_KEYS) else {
@@ -227,34 +230,49 @@ fn note_request_here(skb: Skb, net: NetId, flags: u32, header: &Header) -> bool 
     if keys.reply.peer.is(&Identity::ANY) {
         return false;
     }
+    let (own, other) = (header.source_port, header.destination_port);
     keys.set_reply(net, &header.source, own, other);
     keys.note_datagram(keys.recent(), 0);
     true
 }
 
-/// Whether the ports alone make the task a server. There is no record of a request that came before its policy, and the
-/// answer to one must not count as a request.
+/// Whether the ports suggest that the task is the server.
 #[inline(always)]
 const fn has_server_ports(own: u16, other: u16) -> bool {
     own < ReplyKey::FIRST_EPHEMERAL && other >= ReplyKey::FIRST_EPHEMERAL
 }
 
-/// Whether the packet's socket is in [`SERVERS`]. A packet keeps its socket when it leaves a task.
+/// Whether a task's datagram is an answer by its ports and its socket. There is no record of a request that came before the
+/// policy, and the answer to one must not count as a request. No answer is addressed to a VIP.
 #[inline(always)]
-fn is_from_server(skb: Skb) -> bool {
-    // SAFETY: the context is that of this run.
-    let field = unsafe { &raw const (*skb.raw()).__bindgen_anon_2 };
-    // SAFETY: as above; the union has one member of use.
-    let socket = unsafe { field.cast::<*mut bpf_sock>().read_volatile() };
-    if socket.is_null() {
+fn is_answer(skb: Skb, header: &Header) -> bool {
+    if header.destination_port < ReplyKey::FIRST_EPHEMERAL {
         return false;
+    }
+    let has_server_ports = has_server_ports(header.source_port, header.destination_port);
+    role(skb).map_or(has_server_ports, |it| {
+        let is_request = it.port == header.destination_port && it.backend == header.destination;
+        (has_server_ports || it.is_server != 0) && !is_request
+    })
+}
+
+/// The role of the packet's socket.
+#[inline(always)]
+fn role(skb: Skb) -> Option<&'static SocketRole> {
+    let socket = skb.socket();
+    if socket.is_null() {
+        return None;
     }
     // SAFETY: the packet holds the socket during this run.
     let socket = unsafe { bpf_sk_fullsock(socket) };
-    let map = (&raw const SERVERS).cast_mut().cast();
+    if socket.is_null() {
+        return None;
+    }
+    let map = (&raw const ROLES).cast_mut().cast();
     // SAFETY: as above; without the flag that creates, no value is read.
-    !socket.is_null()
-        && !unsafe { bpf_sk_storage_get(map, socket.cast(), core::ptr::null_mut(), 0) }.is_null()
+    let role = unsafe { bpf_sk_storage_get(map, socket.cast(), core::ptr::null_mut(), 0) };
+    // SAFETY: the map has values of this type, which consist of integers.
+    unsafe { role.cast::<SocketRole>().as_ref() }
 }
 
 impl Keys {

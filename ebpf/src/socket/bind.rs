@@ -3,7 +3,7 @@
 use abi::{Address, DropReason, Netns, ReplyKey, Service, endpoint, netns, protocol, service_flag};
 
 use super::{ADDRESS_IN_USE, ALLOW, Dial, frontend};
-use crate::{deliver, maps::SERVERS, mesh};
+use crate::{deliver, mesh};
 
 /// Refuses to bind published ports of the node: the socket would never receive a packet.
 #[inline(always)]
@@ -13,8 +13,9 @@ pub(crate) fn run(dial: Dial) -> i32 {
             super::refuse(dial, DropReason::PortReserved, ADDRESS_IN_USE)
         }
         Some(netns) if is_unseen_server(dial, netns) => {
-            // SAFETY: the context is that of this run, and so is its socket.
-            unsafe { SERVERS.get_or_insert_ptr_mut(&dial.context(), None) };
+            if let Some(role) = super::role(dial) {
+                role.is_server = 1;
+            }
             ALLOW
         }
         Some(_) | None => ALLOW,

@@ -45,7 +45,9 @@ pub(super) fn find(
         };
         let net = network.net;
         if namespace.flags & netns::NODE != 0 {
-            let service = published(header).filter(|_| dial.can_send_from(&header.source));
+            let service = published(header).filter(|it| {
+                it.flags & service_flag::NOT_FOR_NODE == 0 && dial.can_send_from(&header.source)
+            });
             return Ok(service.map(|service| Frontend { service, net }));
         }
         let Some(endpoint) = deliver::endpoint(net, &header.destination) else {

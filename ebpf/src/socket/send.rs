@@ -33,7 +33,7 @@ fn send(dial: Dial, netns: &'static Netns) -> Result<(), DropReason> {
         return Ok(());
     };
     if slot.backend != 0 && is_for(slot, &frontend, &header) && translation::is_ready(slot) {
-        dial.set(&slot.address, slot.port);
+        translation::apply(slot, dial);
         return Ok(());
     }
     let mut opening = Opening::default();

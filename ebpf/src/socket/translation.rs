@@ -1,6 +1,6 @@
 //! Translation of a socket to a backend, with load counters.
 
-use abi::{Backend, DropReason, Header, SocketTranslation, backend_state};
+use abi::{Backend, DropReason, Header, ReplyKey, SocketTranslation, backend_state, protocol};
 
 use super::{dial::Dial, frontend::Frontend};
 use crate::{balance, flows::Opening, loads, maps::BACKENDS};
@@ -33,7 +33,19 @@ pub(super) fn begin(
     translation.service = frontend.service.id;
     translation.backend = opening.backend;
     loads::socket_opened(opening.backend);
-    dial.set(&opening.address, opening.port);
+    apply(translation, dial);
+}
+
+/// Sends to the translation's backend. A policy could take a datagram to an ephemeral port for an answer.
+#[inline(always)]
+pub(super) fn apply(translation: &SocketTranslation, dial: Dial) {
+    dial.set(&translation.address, translation.port);
+    if translation.port >= ReplyKey::FIRST_EPHEMERAL
+        && dial.is(protocol::UDP)
+        && let Some(role) = super::role(dial)
+    {
+        (role.backend, role.port) = (translation.address, translation.port);
+    }
 }
 
 /// Ends the translation.

@@ -284,6 +284,7 @@ impl Part<'_> {
             algorithm: algorithm(frontend.balancing.algorithm),
             affinity_seconds: frontend.balancing.affinity.seconds(),
             returns_direct: frontend.scope.returns == Returns::Direct,
+            is_forwarded: false,
             from: frontend.scope.from.iter().collect(),
             handover: port.and_then(|_| self.topology.steering.handover(name)),
             rate: rate.map(|it| Rate {

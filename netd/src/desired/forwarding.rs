@@ -123,6 +123,7 @@ impl Forwarding {
                                 tier,
                                 Service {
                                     from,
+                                    is_forwarded: true,
                                     ..part.balanced(name, service, frontend, &backends)
                                 },
                             ),

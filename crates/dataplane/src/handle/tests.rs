@@ -118,6 +118,7 @@ fn desired(tasks: &[&Namespace]) -> Desired {
         algorithm,
         affinity_seconds: 0,
         returns_direct: false,
+        is_forwarded: false,
         rate: None,
         handover: None,
         from: Vec::new(),

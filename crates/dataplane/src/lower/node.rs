@@ -9,7 +9,7 @@ use abi::{Iface, Mac, NetId, Netns, NetnsNetwork, iface, netns};
 use ipnetwork::IpNetwork;
 
 use super::Facts;
-use super::pairs::{node_end, task_sysctls};
+use super::pairs::{NEXT_HOP_V4, node_end, task_sysctls};
 use super::tables::by_family;
 use crate::desired::Desired;
 use crate::kernel_state::{End, Pair, Route};
@@ -62,7 +62,11 @@ pub(super) fn pair(desired: &Desired, facts: &Facts, mtu: u32) -> Option<(LinkNa
     let pair = Pair {
         namespace: Path::new(NAMESPACE).to_owned(),
         interface: facts.names.node_far(),
-        node: node_end(mtu),
+        node: End {
+            // Programs look for their host at the gateway.
+            addresses: [NEXT_HOP_V4.into()].into(),
+            ..node_end(mtu)
+        },
         task: far,
     };
     Some((facts.names.node(), pair))

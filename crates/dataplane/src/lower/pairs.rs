@@ -14,9 +14,8 @@ use crate::kernel_state::{End, KernelState, Namespace, Pair, Route, Rule};
 use crate::names::{LinkName, mac_of};
 use crate::problem::{Problem, ProblemCode};
 
-/// Next hops of tasks' default routes. No interface has these addresses; permanent neighbour
-/// entries resolve them.
-const NEXT_HOP_V4: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 1, 1));
+/// Next hops of tasks' default routes. Permanent neighbour entries resolve them.
+pub(super) const NEXT_HOP_V4: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 1, 1));
 const NEXT_HOP_V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1));
 
 /// Routing table for packets from an ingress address, in the task's namespace.

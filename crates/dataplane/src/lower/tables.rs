@@ -144,7 +144,9 @@ fn own_addresses(desired: &Desired, facts: &Facts) -> BTreeMap<Address, LinkRef>
     let mut addresses = BTreeMap::new();
     // Many interfaces have the gateway of the default network, and they come and go.
     let bridges = desired.gateways.values().filter_map(|it| it.bridge);
-    for address in bridges.map(IpAddr::V4) {
+    let has_pair = !node::addresses(desired).is_empty();
+    let next_hop = has_pair.then_some(super::pairs::NEXT_HOP_V4);
+    for address in bridges.map(IpAddr::V4).chain(next_hop) {
         let link = LinkRef::Named(facts.names.tunnel());
         addresses.insert(Address::from(address), link);
     }

@@ -152,6 +152,7 @@ fn desired(case: &Case) -> Desired {
             algorithm: case.algorithm,
             affinity_seconds: 0,
             returns_direct: false,
+            is_forwarded: false,
             rate: None,
             handover: None,
             from: prefixes(&["10.0.0.0/8", "10.1.0.0/16"], case.uplinks - 1),

@@ -65,6 +65,7 @@ pub(super) fn services(tasks: &[&Namespace]) -> Desired {
             algorithm: Algorithm::RoundRobin,
             affinity_seconds: 0,
             returns_direct: false,
+            is_forwarded: false,
             rate: None,
             handover: None,
             from: Vec::new(),

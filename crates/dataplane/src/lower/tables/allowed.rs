@@ -67,6 +67,9 @@ pub(super) fn flags(desired: &Desired, published: &Published, service: &Service)
         if !published.address.is_unspecified() {
             flags |= service_flag::ADDRESSED;
         }
+        if service.is_forwarded && !service.from.iter().any(|it| it.contains(desired.address)) {
+            flags |= service_flag::NOT_FOR_NODE;
+        }
     }
     flags
 }

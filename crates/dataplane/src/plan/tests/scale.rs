@@ -50,6 +50,7 @@ fn cluster(services: u32, replicas: u32, ports: u32, targets: u32) -> Desired {
             algorithm: Algorithm::Maglev,
             affinity_seconds: 0,
             returns_direct: false,
+            is_forwarded: false,
             rate: None,
             handover: None,
             from: Vec::new(),

@@ -51,6 +51,40 @@ fn requests_get_replies_at_low_ports_and_answers_keep_no_port_open() {
 }
 
 #[test]
+fn requests_to_a_vip_get_replies_between_any_ports() {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let (peer, guarded) = (Namespace::new(), Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut desired = services(&[&peer, &guarded]);
+        dataplane.apply(&desired).await.unwrap();
+        let bind = |task: &Namespace, port| {
+            let socket = task.enter(|| UdpSocket::bind(("0.0.0.0", port)).unwrap());
+            socket
+                .set_read_timeout(Some(WAIT))
+                .map(|()| socket)
+                .unwrap()
+        };
+        let (server, vip) = (bind(&peer, 40_000), (addresses(1)[2], 40_000));
+        let [low, high, connected] = [5060, 51_820, 5061].map(|it| bind(&guarded, it));
+        connected.connect(vip).unwrap();
+        let policy = ("web-2".to_owned(), Enforcement::Enforce);
+        desired.policy.attachments.extend([policy]);
+        dataplane.apply(&desired).await.unwrap();
+        for socket in [&low, &high, &connected] {
+            let sent = match socket.peer_addr() {
+                Ok(_) => socket.send(b"x"),
+                Err(_) => socket.send_to(b"x", vip),
+            };
+            let (_, client) = sent.and_then(|_| server.recv_from(&mut [0])).unwrap();
+            server.send_to(b"x", client).unwrap();
+            assert!(socket.recv(&mut [0]).is_ok(), "{socket:?}");
+        }
+        // The request has opened the port to one port of the server.
+        assert!(!is_echoed(&socket(&peer, 40_001, (2, 5060))));
+    });
+}
+
+#[test]
 fn answers_on_an_ephemeral_port_open_nothing_after_a_first_policy() {
     in_recycled_node("192.0.2.1/24", |directory| async move {
         let (peer, guarded) = (Namespace::new(), Namespace::new());
