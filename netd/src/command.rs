@@ -33,9 +33,11 @@ pub(crate) fn run(command: Command) -> Result<()> {
         }
         Command::Hold(place) => hold(&place),
         Command::HoldApi => sockets::holder::run().context("hold the sockets of the API"),
-        Command::HoldAddresses(instance, heirs, is_routed) => {
-            agent::floating::keeper::run(&instance, heirs, is_routed)
-        }
+        Command::HoldAddresses {
+            instance,
+            heirs,
+            is_routed,
+        } => agent::floating::keeper::run(&instance, heirs, is_routed),
         Command::Tunnel(instance) => encrypt(&instance),
         Command::Manual(directory) => {
             clap_mangen::generate_to(command_line(), directory).context("write the manual")
@@ -257,7 +259,7 @@ mod tests {
             | Command::Shutdown(_)
             | Command::Hold(_)
             | Command::HoldApi
-            | Command::HoldAddresses(..)
+            | Command::HoldAddresses { .. }
             | Command::Tunnel(_)
             | Command::Manual(_) => {
                 bail!("no check")

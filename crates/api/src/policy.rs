@@ -94,6 +94,9 @@ pub struct PolicySuggestion {
     /// The present `netd.allow.from` of the stack's networks, by their full names. A deploy without it removes it.
     #[serde(default)]
     pub networks: BTreeMap<String, String>,
+    /// Likewise the labels with the lists of its services that are not under audit: an earlier suggestion may have had them.
+    #[serde(default)]
+    pub enforced: BTreeMap<String, BTreeMap<String, String>>,
     /// Time of the oldest traffic that has added a rule.
     pub since: Option<Timestamp>,
     /// Nodes that have not answered, and traffic that has got no rule.

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use crate::object::{
     Config, Edge, Kind, Network, Node, Object, Secret, Service, Stored, Task, TaskState, Volume,
 };
-use crate::scheduler::meets;
 use crate::state::{Event, State};
 
 /// The node itself, the edge, and the tasks that it has to run or to end, with their services, networks, secrets, configs
@@ -158,8 +157,10 @@ impl Assignment {
             return edge::Edge::default();
         };
         let addresses = all.addresses.iter().map(|(address, it)| {
-            let exclusion = if meets(node, &it.constraints) {
+            let exclusion = if it.admits(node) {
                 (node.spec.availability == Availability::Drain).then_some(Floating::DRAINED)
+            } else if it.withheld.contains(&node.id) {
+                Some(Floating::WITHHELD)
             } else {
                 Some(Floating::UNMATCHED)
             };

@@ -1,6 +1,8 @@
 //! Tells all nodes where the services with ports in host mode may run: floating addresses forward to those that may run on one of their nodes.
+//! The others are private, and only a command ends that.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use model::Id;
 use model::edge::Places;
@@ -31,14 +33,16 @@ impl HostServices {
             return;
         };
         let mut addresses = edge.addresses.clone();
-        for address in addresses.values_mut() {
-            let services = self
-                .0
+        for (address, floating) in &mut addresses {
+            let all = self.0.iter().filter_map(|it| draft.get::<Service>(*it));
+            let services = Vec::from_iter(
+                all.map(AsRef::as_ref)
+                    .filter(|it| floating.forwards(&it.spec)),
+            );
+            admit(draft, *address, floating, &services);
+            floating.places = services
                 .iter()
-                .filter_map(|it| draft.get::<Service>(*it))
-                .filter(|it| address.forwards(&it.spec));
-            address.places = services
-                .map(|it| (it.spec.name.to_string(), places(draft, address, it)))
+                .map(|it| (it.spec.name.to_string(), places(draft, floating, it)))
                 .collect();
         }
         if addresses != edge.addresses {
@@ -47,14 +51,161 @@ impl HostServices {
     }
 }
 
+impl FloatingAddress {
+    /// Whether a node may hold it.
+    #[must_use]
+    pub fn admits(&self, node: &Node) -> bool {
+        meets(node, &self.constraints) && !self.withheld.contains(&node.id)
+    }
+}
+
 fn places(state: &State, address: &FloatingAddress, service: &Service) -> Places {
-    let (allowed, others): (Vec<_>, Vec<_>) = state.all::<Node>().partition(|it| {
-        meets(it, &address.constraints) && meets(it, &service.spec.task.placement.constraints)
-    });
+    let (allowed, others): (Vec<_>, Vec<_>) = state
+        .all::<Node>()
+        .partition(|it| address.admits(it) && may_run(it, service));
     (!others.is_empty()).then(|| {
         allowed
             .iter()
             .map(|it| it.description.hostname.clone())
             .collect()
     })
+}
+
+/// Withholds the nodes whose own description, as at a join, would end the privacy of one of the `services`.
+fn admit(draft: &Draft, address: IpAddr, floating: &mut FloatingAddress, services: &[&Service]) {
+    let has_subnet = |node: &Node| {
+        let networks = node.description.host_networks();
+        networks.is_some_and(|it| it.overlapping(address.into()).is_some())
+    };
+    // A node has no name before its first session.
+    let is_known = |node: &&Node| !node.description.hostname.is_empty();
+    let nodes = || {
+        draft
+            .base()
+            .all::<Node>()
+            .map(AsRef::as_ref)
+            .filter(is_known)
+    };
+    for id in draft.changed(Kind::Node) {
+        let [before, now] =
+            [draft.base(), draft].map(|it| it.get::<Node>(id).map(AsRef::as_ref).filter(is_known));
+        let Some(node) = now else {
+            floating.withheld.remove(&id);
+            floating.unplugged.remove(&id);
+            continue;
+        };
+        if before.is_some_and(|it| it.description == node.description) {
+            continue;
+        }
+        let is_near = |it: &Node| has_subnet(it) || floating.unplugged.contains(&it.id);
+        let is_routed = floating.is_on_all || !nodes().any(is_near);
+        let fits = |it: &&Node| floating.admits(it) && (is_routed || is_near(it));
+        let eligible = Vec::from_iter(nodes().filter(fits));
+        // Otherwise the address or the service has been waiting for a node.
+        let is_private = |service: &Service| {
+            !eligible.is_empty()
+                && !eligible.iter().any(|it| may_run(it, service))
+                && nodes().any(|it| may_run(it, service))
+        };
+        let exposes = fits(&node)
+            && services
+                .iter()
+                .any(|it| may_run(node, it) && is_private(it));
+        floating.withheld.extend(exposes.then_some(id));
+        if has_subnet(node) {
+            floating.unplugged.remove(&id);
+        } else if before.is_some_and(has_subnet) {
+            floating.unplugged.insert(id);
+        }
+    }
+}
+
+fn may_run(node: &Node, service: &Service) -> bool {
+    meets(node, &service.spec.task.placement.constraints)
+}
+
+#[cfg(test)]
+mod tests {
+    use model::PublishMode;
+    use model::edge::ForwardedPorts;
+    use model::spec::PublishSpec;
+
+    use super::*;
+    use crate::command::{ADDRESS_PORTS_SINCE, create_address, set_address_ports};
+    use crate::testing::{World, node, port, service};
+
+    const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(198, 51, 100, 50));
+
+    /// An address that avoids n2, and a service with a port in host mode.
+    fn world(constraint: &str) -> World {
+        let mut world = World::with_nodes(2);
+        world.decide(|it| it.raise(ADDRESS_PORTS_SINCE));
+        let mut db = service(9, "db", 1);
+        db.spec.task.placement.constraints = vec![constraint.parse().unwrap()];
+        db.spec.endpoint.ports = vec![PublishSpec {
+            mode: PublishMode::Host,
+            ..port(5432)
+        }];
+        world.put(db);
+        let address = FloatingAddress {
+            constraints: vec!["node.hostname!=n2".parse().unwrap()],
+            ports: ForwardedPorts::All,
+            ..FloatingAddress::default()
+        };
+        world
+            .ask(|it| create_address(it, ADDRESS, address))
+            .unwrap();
+        world
+    }
+
+    fn is_n3_admitted(world: &mut World, change: impl FnOnce(&mut Draft)) -> bool {
+        world.decide(|draft| {
+            change(draft);
+            HostServices::default().decide(draft);
+        });
+        world.state.get::<Edge>(Edge::ID).unwrap().addresses[&ADDRESS].admits(&node(3))
+    }
+
+    #[test]
+    fn a_node_that_joins_ends_no_privacy() {
+        for (constraint, is_admitted) in [
+            ("node.hostname!=n1", false),
+            ("node.hostname!=n2", true),
+            ("node.hostname==n2", true),
+            ("node.hostname==n3", true),
+        ] {
+            let found = is_n3_admitted(&mut world(constraint), |it| it.put(node(3)));
+            assert_eq!(found, is_admitted, "{constraint}");
+        }
+    }
+
+    #[test]
+    fn only_a_node_that_has_never_had_the_subnet_is_new_with_it() {
+        let plug = |number, has_subnet: bool| {
+            move |draft: &mut Draft| {
+                let host = model::HostNetworks::new(has_subnet.then_some(ADDRESS.into()));
+                draft.change(Id::new(number), |it: &mut Node| {
+                    it.description = it.description.clone().reporting(&host, "")
+                });
+            }
+        };
+        for has_had in [false, true] {
+            let mut world = world("node.hostname!=n1");
+            world.put(node(3));
+            world.decide(plug(1, true));
+            world.decide(plug(3, has_had));
+            assert!(is_n3_admitted(&mut world, plug(3, false)));
+            assert_eq!(is_n3_admitted(&mut world, plug(3, true)), has_had);
+        }
+    }
+
+    #[test]
+    fn a_node_is_withheld_until_the_ports_are_stated() {
+        let mut world = world("node.hostname!=n1");
+        assert!(!is_n3_admitted(&mut world, |it| it.put(node(3))));
+        assert!(!is_n3_admitted(&mut world, |it| it.remove::<Service>(Id::new(9))));
+        assert!(is_n3_admitted(&mut world, |it| {
+            set_address_ports(it, ADDRESS, ForwardedPorts::All).unwrap();
+        }));
+    }
 }

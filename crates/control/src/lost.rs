@@ -6,7 +6,7 @@ use std::time::Duration;
 use formats::Format;
 use model::policy::TaskPolicy;
 use model::spec::{Availability, NetworkSpec, PublishSpec, ServiceSpec};
-use model::{Id, PublishMode, Sources};
+use model::{Id, PublishMode};
 
 use crate::object::{Edge, Kind, Network, Node, NodeState, Object, Service, Slot, Task, TaskState};
 use crate::state::State;
@@ -120,7 +120,7 @@ fn loses_ports(state: &State, old: &Service, new: &ServiceSpec) -> bool {
         let kept = [Some(it.port), it.spec.published]
             .into_iter()
             .find_map(|number| ports.get(&key(number, &it.spec)));
-        kept.is_none_or(|from| !covers(from, &old.spec.clients(&it.spec)))
+        kept.is_none_or(|from| !from.covers(&old.spec.clients(&it.spec)))
     })
 }
 
@@ -151,16 +151,6 @@ fn loses_clients(base: &State, changes: &Changes, old: &ServiceSpec, new: &Servi
                 .any(|rule| !kept.iter().any(|it| it.covers(rule)))
         })
     })
-}
-
-/// An empty list allows all clients.
-pub(crate) fn covers(new: &Sources, old: &Sources) -> bool {
-    new.is_empty()
-        || !old.is_empty()
-            && old.iter().all(|old| {
-                new.iter()
-                    .any(|it| it.prefix() <= old.prefix() && it.contains(old.network()))
-            })
 }
 
 #[cfg(test)]

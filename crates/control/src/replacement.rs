@@ -61,7 +61,9 @@ impl Service {
             let old = previous.endpoint.ports.iter().find(|it| {
                 (it.published, it.protocol, it.target) == (own.spec.published, key.1, target)
             })?;
-            crate::lost::covers(&previous.clients(old), &self.spec.clients(&new.spec))
+            previous
+                .clients(old)
+                .covers(&self.spec.clients(&new.spec))
                 .then_some((key, target))
         })
     }

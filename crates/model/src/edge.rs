@@ -44,6 +44,8 @@ impl Floating {
     pub const DRAINED: &str = "it is drained";
     /// The exclusion with which its tasks are out of reach, too.
     pub const UNMATCHED: &str = "it does not meet the constraints";
+    /// The same, for a node that has joined.
+    pub const WITHHELD: &str = "it would have opened a private port in host mode: to admit it, state the ports by `netctl address update --forward`";
 }
 
 /// A port that is published in host mode.
@@ -61,6 +63,26 @@ pub struct Eligible {
     pub clients: BTreeMap<NodeName, Sources>,
     #[serde(default)]
     pub own_ports: OwnPorts,
+    /// For each address, its last holder.
+    #[serde(default)]
+    pub holders: BTreeMap<IpAddr, (NodeName, Terms)>,
+}
+
+/// The settings of a node that the clients of its addresses depend on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    /// `ingress_from`.
+    pub clients: Sources,
+    /// Whether it has an `address_hook`.
+    pub has_hook: bool,
+}
+
+impl Terms {
+    /// Whether it admits the clients of a `holder`, and has a hook if that has.
+    #[must_use]
+    pub fn can_replace(&self, holder: &Self) -> bool {
+        self.clients == holder.clients && self.has_hook >= holder.has_hook
+    }
 }
 
 /// The ports of a node's processes and standalone containers.

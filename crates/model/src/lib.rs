@@ -35,7 +35,7 @@ pub use family::{Family, PerFamily};
 pub use host::{HostNetworks, is_private_range};
 pub use id::{BadId, Id};
 pub use name::{Alias, BadName, EndpointName, NetworkName, NodeName, ServiceName};
-pub use port::{BadPort, Port, Protocol, UnknownProtocol};
+pub use port::{BadPort, FIRST_EPHEMERAL, Port, Protocol, UnknownProtocol};
 pub use quantity::{DurationError, DurationSyntax, SizeError, parse_duration, parse_size};
 pub use sources::{BadSources, Sources};
 pub use subnet::kept_ranges;

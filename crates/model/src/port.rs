@@ -6,6 +6,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+/// Linux's default for the lowest port that it picks for a socket.
+pub const FIRST_EPHEMERAL: u16 = 32_768;
+
 /// A TCP or UDP port, 1 to 65,535.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Port(NonZeroU16);

@@ -93,6 +93,16 @@ impl Sources {
         (!prefixes.is_empty() || self.is_empty()).then_some(Self(prefixes))
     }
 
+    /// Whether it admits all clients of another list.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        let is_covered = |other: IpNetwork| {
+            self.iter()
+                .any(|it| it.prefix() <= other.prefix() && it.contains(other.network()))
+        };
+        self.is_empty() || !other.is_empty() && other.iter().all(is_covered)
+    }
+
     /// The prefixes.
     pub fn iter(&self) -> impl Iterator<Item = IpNetwork> {
         self.0.iter().copied()

@@ -2,6 +2,17 @@
 source "$(dirname "$0")/prelude.sh"
 make_cluster
 address=${NODE%.*}.50
+# Nodes do without an ingress network, but no port does.
+docker network rm ingress <<<y >&2
+create plain --mode global web:1
+runs plain 3
+netctl service create -d --name closed --replicas 0 --publish published=8200,target=80,mode=host --image web:1 2>&1 | grep 'stay closed' >&2
+netctl address create "$address" 2>&1 | grep 'no published port answers' >&2
+netctl address rm "$address" >&2
+docker network create -d overlay --ingress ingress >&2
+refuses 'because service' docker network rm ingress <<<y
+netctl service rm plain closed >&2
+
 netctl address create "$address" --constraint node.hostname==n2 --constraint node.labels.edge!=no >&2
 eventually refuses 'no other node can hold' docker node update --label-add edge=no n2
 refuses 'no other node can hold' on n2 swarm leave
@@ -109,5 +120,6 @@ trap - EXIT
 daemon kill n2
 update front --label-add netd.ports.from=192.0.2.0/24
 eventually refuses 'connect' page 80 "$address"
+for node in n1 n3; do refuses 'connect' nsenter "--net=/run/netns/$LAB-$node" curl -sSm 5 "$address"; done
 eventually prints '*n2*[Dd]own*' netctl node ls
 netctl service rm front 2>&1 | grep 'node n2 does not answer' >&2

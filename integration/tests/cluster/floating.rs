@@ -498,7 +498,7 @@ fn a_routed_address_stays_while_all_hooks_fail() -> Result<()> {
 }
 
 #[test]
-fn an_address_prefers_a_standby_that_admits_the_same_clients() -> Result<()> {
+fn a_failover_prefers_the_same_clients_and_admits_no_more() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
@@ -523,6 +523,17 @@ fn an_address_prefers_a_standby_that_admits_the_same_clients() -> Result<()> {
         netctl node update --label-add edge=yes n2 2>&1 | grep 'lacks the ingress_from'
         netctl node update --availability drain n1 2>&1 | grep 'admit different clients'",
     )?;
+    wait_holders(&lab, &all, &["n3"])?;
+
+    // The others would admit more clients.
+    run_in(&lab, "netctl node update --availability active n1")?;
+    lab.kill("n3")?;
+    let script = format!(
+        "is_vacant() {{ netctl node ls | grep -i 'n3.*down' && netctl address ls --no-trunc | grep -c 'n1: .*only `netctl address move`' | grep 4; }}
+        soon is_vacant; soon netctl address move {} n1",
+        all[0]
+    );
+    run_in(&lab, &script)?;
     lab.down()
 }
 

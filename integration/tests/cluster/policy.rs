@@ -117,6 +117,8 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         guarded() { fails 'Connection refused' from_node $ingress:81 && shows '#node +shop_db +81/tcp +refused' netctl policy denials; }
         soon guarded
 
+        netctl network create late; netctl service create -d --name shown --replicas 0 --network late --publish 8097:80 --publish 8098:81 --image web:1
+        shows 'of shown does not cover its published port to 80, 81' netctl network update --allow-from-add none late; netctl service rm shown
         shows 'names no service' netctl network update --allow-from-add api,missing shop_app; soon gets shop_api web
         netctl network update --allow-from-rm api shop_app; soon refused shop_api web
         shows 'netd.alow.form of network odd has no effect' netctl network create --label netd.alow.form=api odd
@@ -152,6 +154,8 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         shows 'also admits .*probe' netctl service create -d --name shut --replicas 0 --network shop_app --allow-from none --image web:1
         netctl network update --allow-from-add none odd; shows 'odd loses the restriction' netctl network update --allow-from-rm none odd
         shows '`probe` still allows' netctl service update -d --allow-from-rm probe:80 shop_api
+        netctl service update -d --policy enforce --allow-from-add api shop_db
+        netctl policy suggest shop | grep -A3 'db: # not under audit' | grep 'netd.allow.from: "api'
         netctl policy suggest shop | grep -A3 '^networks:' | grep 'netd.allow.from: ".*probe'
         shows 'network shop_app loses the restriction' netctl stack deploy shop
         "#;

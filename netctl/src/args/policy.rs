@@ -50,7 +50,7 @@ pub(super) struct PolicyArgs {
 /// Changes of a service's policy.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct PolicyChanges {
-    /// Allow a client: api:5432. The first rule refuses all other clients
+    /// Allow a client: api:5432. The first rule refuses all others, but for those in its networks' lists
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     allow_from_add: Vec<String>,
     /// Remove a rule for clients. After the last none is allowed; `--label-rm netd.allow.from` leaves only the lists of its networks

@@ -92,6 +92,7 @@ impl Shown for PolicySuggestion {
                 ..SuggestedLabels::default()
             }],
             networks: [(String::new(), String::new())].into(),
+            enforced: [(String::new(), [(String::new(), String::new())].into())].into(),
             since: Some(Timestamp(SystemTime::UNIX_EPOCH)),
             warnings: vec![String::new()],
         }
@@ -131,6 +132,17 @@ pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Ve
     });
     let mut lines = vec![head, version, "services:".to_owned()];
     lines.extend(services);
+    for (name, labels) in &suggestion.enforced {
+        let name = name.strip_prefix(&prefix).unwrap_or(name);
+        lines.push(format!("  {name}: # not under audit"));
+        lines.extend(["    deploy:", "      labels:"].map(str::to_owned));
+        lines.extend(
+            labels
+                .iter()
+                .map(|(label, rules)| format!("        {label}: \"{rules}\"")),
+        );
+        lines.push(format!("        {POLICY_MODE}: enforce"));
+    }
     let (mut networks, mut named) = (Vec::new(), Vec::new());
     for (name, rules) in &suggestion.networks {
         match name.strip_prefix(&prefix) {

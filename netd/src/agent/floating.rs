@@ -152,22 +152,7 @@ impl Holder {
         if is_tick {
             self.tick = Instant::now() + TICK;
             self.host.observe().await?;
-            self.offer = topology.map(|it| Offer {
-                has_tasks: it
-                    .tasks_on(&wanted.node)
-                    .any(|(_, it)| !it.ingress.is_empty()),
-                clients: wanted.clients.clone(),
-                has_hook: self.hook.is_some(),
-                kept_ports: self
-                    .eligible
-                    .borrow()
-                    .own_ports
-                    .kept
-                    .iter()
-                    .copied()
-                    .take(Offer::MAX_PORTS)
-                    .collect(),
-            });
+            self.offer = topology.map(|it| self.own_offer(wanted, it));
         }
         let leased = self.host.leased();
         self.release_removed(wanted).await?;
@@ -201,6 +186,9 @@ impl Holder {
         eligible
             .nodes
             .retain(|it, _| wanted.addresses.contains_key(it));
+        eligible
+            .holders
+            .retain(|it, _| wanted.addresses.contains_key(it));
         for (address, spec) in &wanted.addresses {
             let new = || {
                 let is_leased = leased.contains(address);
@@ -219,7 +207,11 @@ impl Holder {
             let others = others
                 .map(|it| it.offer.and(nodes.underlay(it.name)))
                 .collect::<Option<_>>();
-            state.step(spec, &mut round, peers.clone()).await;
+            let known = eligible.holders.get(address).map(|it| &it.0);
+            let last = nodes.last_holder(state.claim(), &peers, known);
+            eligible.holders.extend(last.map(|it| (*address, it)));
+            let last = eligible.holders.get(address);
+            state.step(spec, &mut round, peers.clone(), last).await;
             if state.claim().is_holder() && !spec.is_on_all {
                 standbys.extend(heirs(&peers).map(|it| it.name.clone()));
             }
@@ -242,6 +234,17 @@ impl Holder {
         self.holders
             .send_if_modified(|now| std::mem::replace(now, all) != *now);
         Ok(())
+    }
+
+    fn own_offer(&self, wanted: &Wanted, topology: &Topology) -> Offer {
+        let (mut tasks, eligible) = (topology.tasks_on(&wanted.node), self.eligible.borrow());
+        let kept = eligible.own_ports.kept.iter().copied();
+        Offer {
+            has_tasks: tasks.any(|(_, it)| !it.ingress.is_empty()),
+            clients: wanted.clients.clone(),
+            has_hook: self.hook.is_some(),
+            kept_ports: kept.take(Offer::MAX_PORTS).collect(),
+        }
     }
 
     async fn release_removed(&mut self, wanted: &Wanted) -> Result<(), FloatingError> {

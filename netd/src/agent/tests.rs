@@ -36,7 +36,7 @@ fn config(dir: &Path) -> Config {
         | Command::Shutdown(_)
         | Command::Hold(_)
         | Command::HoldApi
-        | Command::HoldAddresses(..)
+        | Command::HoldAddresses { .. }
         | Command::Tunnel(_)
         | Command::Manual(_) => {
             panic!("no subcommand was given")

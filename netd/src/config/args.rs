@@ -38,8 +38,14 @@ pub(crate) enum Command {
     Hold(PathBuf),
     /// Hold the sockets of the API; standard input is a connection to netd.
     HoldApi,
-    /// Prolong an instance's floating addresses after the end of standard input, if no netd is at these places of gossip; true with a hook.
-    HoldAddresses(String, Vec<SocketAddr>, bool),
+    /// Prolong an instance's floating addresses after the end of standard input.
+    HoldAddresses {
+        instance: String,
+        /// The places of gossip at which a netd would take them.
+        heirs: Vec<SocketAddr>,
+        /// Whether the node has a hook.
+        is_routed: bool,
+    },
     /// Write the manual into a directory.
     Manual(PathBuf),
 }
@@ -57,11 +63,11 @@ impl Command {
             Some(("hold-api", _)) => Self::HoldApi,
             Some(("hold-addresses", it)) => {
                 let heirs = it.get_many("STANDBY").into_iter().flatten();
-                Self::HoldAddresses(
-                    operand(it, "INSTANCE"),
-                    heirs.copied().collect(),
-                    it.get_flag("routed"),
-                )
+                Self::HoldAddresses {
+                    instance: operand(it, "INSTANCE"),
+                    heirs: heirs.copied().collect(),
+                    is_routed: it.get_flag("routed"),
+                }
             }
             Some(("manual", it)) => Self::Manual(operand(it, "DIRECTORY")),
             Some((name, _)) => unreachable!("`command_line` has no subcommand {name}"),

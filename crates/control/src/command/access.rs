@@ -9,7 +9,6 @@ use model::spec::{NetworkSpec, PublishSpec, ServiceSpec};
 use model::{Id, NetworkName};
 
 use super::edge::ports::is_on_host;
-use crate::lost::covers;
 use crate::object::Network;
 use crate::state::State;
 
@@ -199,7 +198,7 @@ impl<'a> Access<'a> {
             let mut ports = self.spec.endpoint.ports.iter();
             let old = ports.find(|it| has_same_number(it, port))?;
             let (old, new) = (self.spec.clients(old), next.spec.clients(port));
-            (!old.is_empty() && !covers(&new, &old) && (replaces_all || !covers(&old, &new))).then(
+            (!old.is_empty() && !new.covers(&old) && (replaces_all || !old.covers(&new))).then(
                 || {
                     format!(
                         "the port to {} of {} admits {new} in place of {old}",
@@ -217,7 +216,9 @@ impl<'a> Access<'a> {
             !port.from.is_empty() && old.iter().all(|it| it.published != port.published)
         });
         added.filter_map(|port| {
-            let mut kept = old.iter().filter(|it| new.contains(it));
+            let is_open = |it: &PublishSpec| has_same_target(it, port) && it.from.is_empty();
+            let has_closed = old.iter().any(is_open) && !new.iter().any(is_open);
+            let mut kept = old.iter().filter(|it| has_closed || new.contains(it));
             kept.find(|it| has_same_target(it, port) && it.from == port.from)?;
             Some(format!("port {} admits only {}, like the other port to {}: netctl's --publish-add with from=any opens it", port.published?, port.from, port.target))
         })
@@ -312,7 +313,7 @@ impl<'a> Access<'a> {
             next.spec.name
         );
         let (from, rate) = (next.spec.clients(new), next.spec.rate(new));
-        let clients = (!covers(&self.spec.clients(old), &from)).then(|| Loss {
+        let clients = (!self.spec.clients(old).covers(&from)).then(|| Loss {
             label: ServiceSpec::PORTS_FROM,
             is_partial: !new.from.is_empty() || old.from.is_empty() && !from.is_empty(),
             text: if from.is_empty() {

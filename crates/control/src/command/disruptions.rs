@@ -8,16 +8,19 @@ use model::spec::policy::{FROM, Policy};
 use model::spec::{Mode, PublishSpec, ServiceSpec};
 
 use super::access::{Access, has_same_number, has_same_target};
-use crate::lost::{RESTRICTIONS_SINCE, covers, restricts};
+use crate::lost::{RESTRICTIONS_SINCE, restricts};
 use crate::object::{Network, Node, NodeState, Service, TaskState};
 use crate::state::State;
 
-/// Warnings for an update. `state` has the service as it was, and `spec` the identifiers of that state.
+/// Most ports in a warning.
+const MAX_PORTS: usize = 20;
+
+/// Warnings for a creation or an update. `state` has the service as it was, and `spec` the identifiers of that state.
 #[must_use]
 pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let (name, mut warnings) = (&spec.name, Vec::new());
     let Some(old) = state.named::<Service>(name.as_str()) else {
-        return warnings;
+        return Vec::from_iter(unguarded_targets(state, None, spec));
     };
     warnings.extend(crate::backups::exclusions(state, spec));
     if super::service::only_restricts_release(old, spec) {
@@ -26,7 +29,7 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         ));
     }
     warnings.extend(idle_removals(state, &old.spec, spec));
-    warnings.extend(unguarded_targets(state, &old.spec, spec));
+    warnings.extend(unguarded_targets(state, Some(&old.spec), spec));
     if spec.mode.is_job()
         && old.runs.is_none()
         && old.spec.task == spec.task
@@ -81,16 +84,18 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
             "service {name} is under audit, and refuses nothing until it has the policy `enforce`"
         ));
     }
-    let has_names = now
+    let mut names = now
         .to
         .iter()
         .flatten()
-        .any(|it| matches!(it.peer, Destination::Name(_)));
-    let has_lost = |old: &Vec<_>| {
-        old.iter()
-            .any(|old| !now.to.iter().flatten().any(|it| it == old))
-    };
-    if has_names && !now.is_audit && (before.is_audit || before.to.as_ref().is_none_or(has_lost)) {
+        .filter(|it| matches!(it.peer, Destination::Name(_)))
+        .peekable();
+    let lacks = |list: &Policy, rule| !list.to.iter().flatten().any(|it| it == rule);
+    let has_lost = before.to.iter().flatten().any(|it| lacks(&now, it));
+    if !now.is_audit
+        && names.peek().is_some()
+        && (before.is_audit || has_lost || names.any(|it| lacks(&before, it)))
+    {
         warnings.push(format!("addresses that {name} has looked up without an audit or a rule for their name are refused until it does so again: `netctl service restart {name}` sees to that"));
     }
     // Earlier releases derive the numbers of backends from that network.
@@ -105,43 +110,53 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
 }
 
 /// A warning of a port by which all clients reach a service with a list, if either is new.
-fn unguarded_targets(state: &State, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+pub(super) fn unguarded_targets(
+    state: &State,
+    old: Option<&ServiceSpec>,
+    new: &ServiceSpec,
+) -> Option<String> {
+    let guarded = old.filter(|it| Access::of(state, it).has_clients());
     let is_known = |port: &PublishSpec| {
-        old.endpoint
-            .ports
-            .iter()
-            .any(|it| has_same_target(it, port))
+        let mut ports = guarded.iter().flat_map(|it| &it.endpoint.ports);
+        ports.any(|it| has_same_target(it, port))
     };
-    let had_list = Access::of(state, old).has_clients();
-    let port = new
-        .endpoint
-        .ports
-        .iter()
-        .find(|it| new.clients(it).is_empty() && !(had_list && is_known(it)))?;
-    Access::of(state, new).has_clients().then(|| {
-        format!("{FROM} of {} does not cover its published port to {}, which is open to all tasks and machines: see `from` and {}", new.name, port.target, ServiceSpec::PORTS_FROM)
+    let ports = new.endpoint.ports.iter();
+    let open = ports.filter(|it| new.clients(it).is_empty() && !is_known(it));
+    let targets = BTreeSet::from_iter(open.map(|it| it.target));
+    let targets =
+        Vec::from_iter(targets.iter().take(MAX_PORTS).map(ToString::to_string)).join(", ");
+    (!targets.is_empty() && Access::of(state, new).has_clients()).then(|| {
+        format!("{FROM} of {} does not cover its published port to {targets}, which is open to all tasks and machines: see `from` and {}", new.name, ServiceSpec::PORTS_FROM)
     })
+}
+
+/// Those warnings for the members of a network that has got its first list.
+pub(super) fn unguarded_members(state: &State, network: Id) -> Vec<String> {
+    let specs = state.all::<Service>().map(|it| &it.spec);
+    let members = specs.filter(|it| it.task.networks.iter().any(|it| it.network == network));
+    members
+        .filter_map(|it| unguarded_targets(state, None, it))
+        .collect()
 }
 
 /// A warning of a port that loses clients. Nodes check its list when a flow begins.
 fn lasting_connections(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     let is_narrower = |port: &&PublishSpec| {
-        let mut former = old
-            .endpoint
-            .ports
-            .iter()
-            .filter(|it| has_same_number(it, port));
-        former.any(|it| !covers(&new.clients(port), &old.clients(it)))
+        let is_former = |it: &&PublishSpec| {
+            has_same_number(it, port) || it.published.is_none() && has_same_target(it, port)
+        };
+        let mut former = old.endpoint.ports.iter().filter(is_former);
+        former.any(|it| !new.clients(port).covers(&old.clients(it)))
     };
-    let port = new
-        .endpoint
-        .ports
-        .iter()
-        .filter(|_| old.task == new.task)
-        .find(is_narrower)?;
+    let port = new.endpoint.ports.iter().find(is_narrower)?;
+    let number = port.published.unwrap_or(port.target);
+    let end = if old.task == new.task {
+        format!("`netctl service restart {}`", new.name)
+    } else {
+        "the end of their task".to_owned()
+    };
     Some(format!(
-        "open connections to port {} go on, whatever its list: `netctl service restart {}` or a block ends them",
-        port.published?, new.name
+        "open connections to port {number} go on, whatever its list: {end} or a block ends them"
     ))
 }
 

@@ -135,9 +135,9 @@ pub enum CommandError {
 
     #[error("ingress network ({network}) is already present")]
     SecondIngress { network: Id },
-    /// A service publishes ports.
-    #[error("ingress network cannot be removed because service {service} depends on it")]
-    IngressUsed { service: Id },
+    /// A service or container publishes ports.
+    #[error("ingress network cannot be removed because {user} depends on it")]
+    IngressUsed { user: String },
     /// The network has users.
     #[error("network {network} is in use by {} {user}", kind.as_str())]
     NetworkUsed { network: Id, kind: Kind, user: Id },

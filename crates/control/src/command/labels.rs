@@ -40,7 +40,11 @@ pub(super) fn is_meant_for_netd(label: &str) -> bool {
         })
 }
 
-/// Warnings of the restrictions of a service and its networks that another label hides, or that have a prefix, as `com.netd.allow.from`.
+fn is_unknown(label: &str) -> bool {
+    is_meant_for_netd(label) && !label.starts_with("netd.tags.") && !KNOWN.contains(&label)
+}
+
+/// Warnings of the restrictions of a service and its networks that are misspelt, that another label hides, or that have a prefix, as `com.netd.allow.from`.
 pub(super) fn idle_restrictions(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let networks = spec
         .task
@@ -56,7 +60,15 @@ pub(super) fn idle_restrictions(state: &State, spec: &ServiceSpec) -> Vec<String
         .chain(of_networks);
     let idle = names.filter(|it| is_meant_for_netd(it) && !it.starts_with("netd."));
     let lists = [policy::FROM, policy::TO, ServiceSpec::PORTS_FROM].into_iter();
+    let own = spec.labels.keys().chain(spec.task.process.labels.keys());
+    let misspelt = own.filter(|label| {
+        let restricts = ["rate", "limit", "from"]
+            .iter()
+            .any(|it| label.contains(it));
+        restricts && label.starts_with("netd.") && is_unknown(label)
+    });
     idle.map(|it| format!("{it} restricts nothing: netd's labels and options begin with `netd.`"))
+        .chain(misspelt.map(|it| format!("{it} restricts nothing: netd knows no such label")))
         .chain(lists.filter_map(|it| hidden(spec, it)))
         .collect()
 }
@@ -75,16 +87,13 @@ fn hidden(spec: &ServiceSpec, label: &str) -> Option<String> {
 }
 
 pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
-    let is_unknown = |it: &&String| {
-        is_meant_for_netd(it) && !it.starts_with("netd.tags.") && !KNOWN.contains(&it.as_str())
-    };
     let labels = spec.labels.keys().chain(spec.task.process.labels.keys());
     let warning = |label| {
         let (name, known) = (&spec.name, KNOWN.join(", "));
         format!("the label {label} of {name} has no effect: netd knows {known}")
     };
     labels
-        .filter(is_unknown)
+        .filter(|it| is_unknown(it))
         .map(warning)
         .chain(KNOWN.iter().filter_map(|it| hidden(spec, it)))
         .collect()

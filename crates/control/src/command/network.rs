@@ -12,7 +12,9 @@ use crate::allocator;
 use crate::draft::Draft;
 use crate::encryption::ENCRYPTION_SINCE;
 use crate::hosts;
-use crate::object::{Kind, Meta, Network, Node, Service, Slot, Task, TaskState, TaskStatus};
+use crate::object::{
+    Kind, Meta, Network, Node, NodeContainers, Service, Slot, Task, TaskState, TaskStatus,
+};
 use crate::state::{FindError, Refusal};
 
 /// Creates a network and returns its identifier.
@@ -177,9 +179,15 @@ pub fn remove_network(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
     let network = draft.existing::<Network>(id)?;
     if network.spec.ingress {
         let mut services = draft.all::<Service>();
-        if let Some(service) = services.find(|it| it.spec.endpoint.needs_ingress()) {
-            let service = service.id;
-            return Err(CommandError::IngressUsed { service });
+        // Ports in host mode pass it, too.
+        if let Some(service) = services.find(|it| !it.spec.endpoint.ports.is_empty()) {
+            let user = format!("service {}", service.id);
+            return Err(CommandError::IngressUsed { user });
+        }
+        let mut containers = draft.all::<NodeContainers>().flat_map(|it| &it.containers);
+        if let Some(container) = containers.find(|it| !it.ports.is_empty()) {
+            let user = format!("container {}", container.name);
+            return Err(CommandError::IngressUsed { user });
         }
     } else if let Some((kind, user)) = user(draft, id) {
         let network = id;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use formats::Format;
+use model::FIRST_EPHEMERAL;
 use model::Id;
 use model::policy::{Clients, Destination, Rule};
 use model::spec::policy::{FROM, MODE, Policy, TO};
@@ -139,6 +140,9 @@ pub fn change_network_clients(
     warnings.extend(audited.map(|it| format!("{} is under audit, and refuses nothing", it.name)));
     keep_in_rollback(draft, id, &spec);
     draft.change(id, |it: &mut Network| it.spec = spec);
+    if implied.is_none() {
+        warnings.extend(super::disruptions::unguarded_members(draft, id));
+    }
     Ok(warnings)
 }
 
@@ -255,8 +259,8 @@ fn host_settings(spec: &ServiceSpec, policy: &Policy) -> Vec<String> {
     let hosts = hosts.map(|it| format!("{name} has {it} in /etc/hosts, and asks no DNS server for it: add the nodes' subnet to {TO}"));
     let range = container.sysctls.get("net.ipv4.ip_local_port_range");
     let first = range.and_then(|it| it.split_whitespace().next()?.parse::<u16>().ok());
-    let replies = (policy.from.is_some() && first.is_some_and(|it| it < 32768)).then(|| {
-        format!("with its ip_local_port_range, {name} needs a rule without ports in {FROM} for replies of UDP servers on ports from 32768")
+    let replies = (policy.from.is_some() && first.is_some_and(|it| it < FIRST_EPHEMERAL)).then(|| {
+        format!("with its ip_local_port_range, {name} needs a rule without ports in {FROM} for replies of UDP servers on ports from {FIRST_EPHEMERAL} that it does not ask at a VIP")
     });
     hosts.chain(replies).collect()
 }

@@ -1,6 +1,6 @@
 //! The edge of the cluster: floating addresses, and clients that published ports ignore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
@@ -45,6 +45,12 @@ pub struct FloatingAddress {
     /// Those of the services with such ports, by name.
     #[serde(default)]
     pub places: BTreeMap<String, Places>,
+    /// The nodes that have become fit for it without a command, and with which it would forward to a private service.
+    #[serde(default)]
+    pub withheld: BTreeSet<Id>,
+    /// The nodes that have lost its subnet. Their return is no news.
+    #[serde(default)]
+    pub unplugged: BTreeSet<Id>,
 }
 
 impl FloatingAddress {

@@ -140,9 +140,9 @@ pub(crate) fn note_removal(draft: &mut Draft, service: &Service) {
 }
 
 /// The unnamed volumes that a new service has had before it was taken out of its stack. After the removal of the whole
-/// stack it starts anew, as in Compose.
+/// stack it starts anew, as in Compose. One from a swarm brings its own.
 pub(crate) fn left_for<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a UnnamedVolumes> {
-    let stack = stack_of(&spec.labels).filter(|_| passes_on(spec))?;
+    let stack = stack_of(&spec.labels).filter(|_| passes_on(spec) && !spec.is_step_of_move())?;
     let removed = state.all::<Volume>().filter_map(|it| it.left_by.as_ref());
     let last = removed
         .filter(|it| it.name == spec.name.as_str() && it.stack == stack)

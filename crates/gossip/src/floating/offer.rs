@@ -1,7 +1,7 @@
 //! The use of a node to the clients of floating addresses, and that of its side of a partition.
 
 use model::Sources;
-use model::edge::HostPort;
+use model::edge::{HostPort, Terms};
 use serde::{Deserialize, Serialize};
 
 use crate::{Body, Table};
@@ -30,10 +30,12 @@ impl Offer {
         postcard::from_bytes(table.get(Self::KEY)?).ok()
     }
 
-    /// Whether it admits the clients of a `holder`, and has a hook if that has.
     #[must_use]
-    pub fn can_replace(&self, holder: &Self) -> bool {
-        self.clients == holder.clients && self.has_hook >= holder.has_hook
+    pub fn terms(&self) -> Terms {
+        Terms {
+            clients: self.clients.clone(),
+            has_hook: self.has_hook,
+        }
     }
 
     /// The body of its record.

@@ -54,6 +54,8 @@ pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: 
         ingress: ingress.map(network),
         ingress_addresses: node
             .and_then(|it| it.ingress.clone())
+            // The node keeps those of a removed network until there is another.
+            .filter(|own| ingress.is_some_and(|it| it.id == own.network))
             .map(|it| it.addresses)
             .unwrap_or_default(),
         networks: networks()

@@ -31,7 +31,8 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refus
         .map(|(address, it)| {
             let claims = Claims::of(agent, *address);
             let mut wire = wire(*address, it, &claims);
-            wire.notes.extend(port_notes(&state, it, &claims));
+            wire.notes
+                .extend(port_notes(&state, (*address, it), &claims));
             wire
         })
         .collect())
@@ -70,10 +71,27 @@ pub(super) fn reports(agent: &Handle, state: &State) -> BTreeMap<IpAddr, command
 /// Warnings of the addresses at which these services may not answer.
 pub(super) fn reach_warnings(agent: &Handle, state: &State, specs: &[ServiceSpec]) -> Vec<String> {
     let reports = reports(agent, state);
+    let closed = specs
+        .iter()
+        .filter(|it| !it.endpoint.ports.is_empty() && ingress(state).is_none());
+    let closed = closed.map(|it| {
+        format!(
+            "the ports of {} stay closed until there is an ingress network",
+            it.name
+        )
+    });
     specs
         .iter()
         .flat_map(|it| command::reach_warnings(state, it, &reports))
+        .chain(closed)
         .collect()
+}
+
+fn ingress(state: &State) -> Option<&control::Network> {
+    state
+        .all::<control::Network>()
+        .map(AsRef::as_ref)
+        .find(|it| it.spec.ingress)
 }
 
 /// A warning for a new container with a public port, if an address may come to this node, or leave it.
@@ -86,7 +104,7 @@ pub(crate) fn container_warning(agent: &Handle, spec: &api::ContainerSpec) -> Op
         it.exclusion.is_none() && Claims::of(agent, **address).has_several_nodes()
     })?;
     Some(format!(
-        "address {address} reaches this container only while it is on this node, which a drain or a restart of netd may end: use a service, or an address with a --constraint"
+        "address {address} reaches this container only while it is on this node, which a drain or a restart of netd may end, and on no port that it forwards to a service: use a service, or an address with a --constraint"
     ))
 }
 
@@ -164,13 +182,19 @@ pub(crate) async fn update(
 ) -> Result<FloatingAddress, Refusal> {
     let (manager, address) = (agent.manager()?, read(name)?);
     let ports = read_ports(update.ports.as_deref())?;
-    let dropped = dropped_ports(&manager.latest().await?, address, &ports);
+    let before = manager.latest().await?;
     let stored = manager
         .command(|draft| command::set_address_ports(draft, address, ports.clone()))
         .await?;
     let claims = Claims::of(agent, address);
     let mut warnings = port_warnings(&manager.state(), address, &stored, &claims);
-    warnings.extend(dropped);
+    let mut exposed = command::new_exposures(&before, address, &stored);
+    exposed.retain(|it| !warnings.contains(it));
+    warnings.extend(
+        exposed
+            .into_iter()
+            .chain(dropped_ports(&before, address, &ports)),
+    );
     let silent = super::gather::silent_nodes(agent, &manager.state()).await;
     if !silent.is_empty() {
         warnings.push(format!(
@@ -198,10 +222,21 @@ fn dropped_ports(state: &State, address: IpAddr, next: &ForwardedPorts) -> Optio
     (!names.is_empty()).then(|| format!("address {address} no longer forwards {names}"))
 }
 
-fn port_notes(state: &State, stored: &control::FloatingAddress, claims: &Claims) -> Vec<String> {
+fn port_notes(
+    state: &State,
+    (address, stored): (IpAddr, &control::FloatingAddress),
+    claims: &Claims,
+) -> Vec<String> {
     let report = claims.report();
-    command::unreached_services(state, stored, &report)
+    let mut subnets = ingress(state).into_iter().flat_map(|it| &it.subnets);
+    let is_served = subnets.any(|it| it.is_ipv4() == address.is_ipv4());
+    let family = (!is_served).then(|| {
+        "no published port answers on it, since no ingress network has a subnet of its family"
+            .to_owned()
+    });
+    family
         .into_iter()
+        .chain(command::unreached_services(state, stored, &report))
         .chain(command::withheld_ports(state, &report))
         .chain(command::local_servers(state, stored, &report))
         .collect()
@@ -219,7 +254,7 @@ fn port_warnings(
         )];
     }
     let mut warnings = command::address_warnings(state, address, stored);
-    warnings.extend(port_notes(state, stored, claims));
+    warnings.extend(port_notes(state, (address, stored), claims));
     warnings
 }
 
@@ -350,7 +385,7 @@ async fn hand_over(
     });
     let now = FloatingAddress {
         warnings: Vec::from_iter(
-            port_notes(&state, &stored, &claims)
+            port_notes(&state, (address, &stored), &claims)
                 .into_iter()
                 .chain(
                     claims

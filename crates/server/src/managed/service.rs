@@ -169,6 +169,7 @@ pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Acc
     let mut inherited = command::inherit_ports(&state, &mut wanted);
     inherited.extend(unchecked);
     inherited.extend(reach_warnings(agent, &state, slice::from_ref(&wanted)));
+    inherited.extend(command::disruption_warnings(&state, &wanted));
     drop(state);
     let warning = resolve_image(agent, stated, &mut wanted, None).await?;
     let existing = existing::find(agent, &manager.state(), &[&wanted]).await;

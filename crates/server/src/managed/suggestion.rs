@@ -9,7 +9,7 @@ use control::{Network, Node, Service, State, TaskState, stack_of};
 use model::Id;
 use model::policy::{CONTAINER, Destination, Rule, TaskPolicy};
 use model::spec::ServiceSpec;
-use model::spec::policy::{MAX_RULES, Policy};
+use model::spec::policy::{FROM, MAX_RULES, Policy, TO};
 
 use super::policy::{denials, identity, services};
 use super::{gather, timestamp};
@@ -19,6 +19,8 @@ use crate::refusal::Refusal;
 
 /// The time by which nodes may begin an audit apart.
 const SPREAD_SECONDS: u64 = 5;
+/// Most rules in a warning.
+const MAX_SHOWN: usize = 10;
 
 pub(crate) async fn suggest(
     agent: &ThisNode,
@@ -34,7 +36,7 @@ pub(crate) async fn suggest(
     let policies = services
         .into_iter()
         .filter_map(|it| Some((it, Policy::of_service(it).ok()?)));
-    let audited: Vec<_> = policies.filter(|(_, it)| it.is_audit).collect();
+    let (audited, enforced): (Vec<_>, Vec<_>) = policies.partition(|(_, it)| it.is_audit);
     if audited.is_empty() {
         let text =
             "no service is under audit: set the label netd.policy=audit, and let traffic pass";
@@ -52,12 +54,26 @@ pub(crate) async fn suggest(
     let missing = BTreeSet::from_iter(missing.into_iter().chain(warnings));
     let mut suggestion = PolicySuggestion {
         networks: network_lists(&state, stack.as_deref()),
+        enforced: enforced
+            .into_iter()
+            .filter(|_| stack.is_some())
+            .filter_map(present_lists)
+            .collect(),
         ..PolicySuggestion::default()
     };
     for (spec, policy) in audited {
         let aliases = aliases(&state, spec, &audits);
-        let mut labels = labels(spec, policy, (&denials, &aliases), &mut suggestion);
+        let mut labels = SuggestedLabels {
+            service: spec.name.to_string(),
+            ..SuggestedLabels::default()
+        };
         add_audits(&mut labels, &state, spec, &audits);
+        add_rules(
+            &mut labels,
+            (spec, policy),
+            (&denials, &aliases),
+            &mut suggestion,
+        );
         labels.gaps.extend(missing.iter().cloned());
         suggestion
             .warnings
@@ -83,6 +99,19 @@ fn network_lists(state: &State, stack: Option<&str>) -> BTreeMap<String, String>
             Some((it.name.to_string(), list(texts(Some(rules)))))
         })
         .collect()
+}
+
+fn present_lists(
+    (spec, policy): (&ServiceSpec, Policy),
+) -> Option<(String, BTreeMap<String, String>)> {
+    let lists = [
+        policy
+            .from
+            .map(|it| (FROM.to_owned(), list(texts(Some(it))))),
+        policy.to.map(|it| (TO.to_owned(), list(texts(Some(it))))),
+    ];
+    let lists = BTreeMap::from_iter(lists.into_iter().flatten());
+    (!lists.is_empty()).then(|| (spec.name.to_string(), lists))
 }
 
 /// The peers that a rule names in place of an address, which may change.
@@ -136,12 +165,12 @@ fn peer(address: IpAddr) -> String {
     }
 }
 
-fn labels(
-    spec: &ServiceSpec,
-    policy: Policy,
+fn add_rules(
+    labels: &mut SuggestedLabels,
+    (spec, policy): (&ServiceSpec, Policy),
     (denials, aliases): (&[Denial], &Aliases),
     suggestion: &mut PolicySuggestion,
-) -> SuggestedLabels {
+) {
     let own = identity(spec);
     let is_own = |it: &&Denial| {
         it.audited
@@ -154,7 +183,10 @@ fn labels(
     };
     let is_needed =
         |it: &&Denial| !it.outside || !policy.to.iter().flatten().any(|rule| allows(rule, it));
-    let (mut from, mut to, mut gaps) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let (mut from, mut to, gaps) = (BTreeSet::new(), BTreeSet::new(), &mut labels.gaps);
+    let observed = labels.observed_seconds.unwrap_or_default() + SPREAD_SECONDS;
+    let mut is_recent = BTreeMap::<_, bool>::new();
+    let mut replaced = BTreeSet::new();
     for denial in denials.iter().filter(is_own).filter(is_needed) {
         let Some(rule) = rule_for(denial, stack_of(&spec.labels)) else {
             let Denial {
@@ -172,13 +204,31 @@ fn labels(
             }
             continue;
         };
+        *is_recent.entry(rule.clone()).or_default() |=
+            denial.last.age(SystemTime::now()).as_secs() <= observed;
         match denial.server.parse().ok().filter(|_| denial.outside) {
             None => drop(from.insert(rule)),
-            Some(address) => to.extend(destinations(&rule, address, aliases)),
+            Some(address) => {
+                let rules = destinations(&rule, address, aliases);
+                replaced.extend((!rules.contains(&rule)).then_some(rule));
+                to.extend(rules);
+            }
         }
         let since = suggestion.since.get_or_insert(denial.first);
         since.0 = since.0.min(denial.first.0);
     }
+    let (name, present) = (&spec.name, [texts(policy.from), texts(policy.to)]);
+    is_recent.retain(|rule, it| !*it && present.iter().all(|it| !it.contains(rule)));
+    let earlier = some_of(is_recent.into_keys().collect());
+    let earlier = earlier.map(|it| {
+        format!(
+            "{name} has had {it} only before the observed time: remove those that you have revoked"
+        )
+    });
+    let replaced = some_of(replaced).map(|it| format!("{name} gets names in place of {it}, which pass only after a look-up: add those that it dials by address"));
+    suggestion
+        .warnings
+        .extend(earlier.into_iter().chain(replaced));
     if to.iter().any(|it| {
         it.starts_with('[')
             || it
@@ -191,7 +241,8 @@ fn labels(
             spec.name
         ));
     }
-    let [from, to] = [(texts(policy.from), from), (texts(policy.to), to)].map(|(present, new)| {
+    let [present_from, present_to] = present;
+    [labels.from, labels.to] = [(present_from, from), (present_to, to)].map(|(present, new)| {
         let all = &present | &new;
         if all.len() <= MAX_RULES {
             return list(all);
@@ -202,13 +253,16 @@ fn labels(
         ));
         list(present)
     });
-    SuggestedLabels {
-        service: spec.name.to_string(),
-        from,
-        to,
-        observed_seconds: None,
-        gaps,
-    }
+}
+
+/// The first rules, for a warning.
+fn some_of(rules: BTreeSet<String>) -> Option<String> {
+    let more = if rules.len() > MAX_SHOWN {
+        " and more"
+    } else {
+        ""
+    };
+    (!rules.is_empty()).then(|| list(rules.into_iter().take(MAX_SHOWN).collect()) + more)
 }
 
 /// The rules that stand for one with an address.
@@ -373,5 +427,41 @@ mod tests {
         );
         let names = ["api.example.com", "a,b.example.com", "db", "192.0.2.1"];
         assert_eq!(names.map(is_host_name), [true, false, false, false]);
+    }
+
+    #[test]
+    fn replaced_addresses_and_earlier_traffic_get_a_warning() {
+        let spec = ServiceSpec::new("app".parse().unwrap(), &["serve"]);
+        let denial = |port, age| {
+            let time = api::Timestamp(SystemTime::now() - std::time::Duration::from_secs(age));
+            Denial {
+                client: "app".to_owned(),
+                server: "192.0.2.1".to_owned(),
+                protocol: "tcp".to_owned(),
+                port,
+                outside: true,
+                audited: true,
+                count: 1,
+                first: time,
+                last: time,
+            }
+        };
+        let aliases = [([192, 0, 2, 1].into(), ["api.example.com".to_owned()].into())].into();
+        let (mut labels, mut suggestion) =
+            (SuggestedLabels::default(), PolicySuggestion::default());
+        labels.observed_seconds = Some(600);
+        let denials = [denial(80, 0), denial(81, 3600)];
+        add_rules(
+            &mut labels,
+            (&spec, Policy::default()),
+            (&denials, &aliases),
+            &mut suggestion,
+        );
+        assert_eq!(labels.to, "api.example.com:80, api.example.com:81");
+        let [earlier, replaced] = &suggestion.warnings[..] else {
+            panic!("{suggestion:?}");
+        };
+        assert!(earlier.contains("has had 192.0.2.1:81 only before"));
+        assert!(replaced.contains("in place of 192.0.2.1:80, 192.0.2.1:81,"));
     }
 }

@@ -9,8 +9,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use dataplane::floating::{Choice, FloatingError, Interface};
-use gossip::floating::{Claim, Offer, Peer, Side, Stance, Step};
-use model::edge::Floating;
+use gossip::floating::{Claim, Peer, Side, Stance, Step};
+use model::edge::{Floating, Terms};
 use model::{NodeName, chain};
 use swim::{Presence, Snapshot};
 
@@ -43,8 +43,6 @@ pub(super) struct Address {
     was_cut_off: bool,
     /// The last live holder, and the time at which it was seen.
     holder: Option<(NodeName, Claim, Instant)>,
-    /// The last offer of a holder. Gossip forgets that of a node that leaves.
-    holder_offer: Option<Offer>,
     /// Whether no other node has held the address after this one.
     was_last_holder: bool,
     /// The length of the lease, in seconds.
@@ -93,7 +91,6 @@ impl Address {
             known_since: now,
             was_cut_off: false,
             holder: None,
-            holder_offer: None,
             lease: 0,
             was_last_holder: is_leased,
             hook_calls: (0, now),
@@ -127,6 +124,7 @@ impl Address {
         spec: &Floating,
         round: &mut Round<'a>,
         mut peers: Vec<Peer<'a>>,
+        last_holder: Option<&(NodeName, Terms)>,
     ) {
         // After a restart, the interface of a routed address is not known at once.
         if self.hook.is_some()
@@ -148,7 +146,7 @@ impl Address {
             }
         }
         let was_holder = self.claim.is_holder();
-        let stance = match self.decide(spec, round, &peers).await {
+        let stance = match self.decide(spec, round, &peers, last_holder).await {
             Ok((interface, term)) => self.hold((&interface, term), spec, round, &peers).await,
             Err(stance) => stance,
         };
@@ -175,7 +173,6 @@ impl Address {
     fn remember_holder<'a>(&mut self, snapshot: &'a Snapshot, peers: &mut Vec<Peer<'a>>) {
         if let Some(holder) = peers.iter().find(|it| it.is_alive && it.claim.is_holder()) {
             self.holder = Some((holder.name.clone(), holder.claim.clone(), Instant::now()));
-            self.holder_offer = holder.offer.cloned();
             (self.was_cut_off, self.was_last_holder) = (false, false);
         } else if let Some((name, claim, seen)) = &self.holder
             && seen.elapsed() < RESTART
@@ -197,6 +194,7 @@ impl Address {
         spec: &Floating,
         round: &mut Round<'_>,
         peers: &[Peer<'_>],
+        last_holder: Option<&(NodeName, Terms)>,
     ) -> Result<(Interface, u64), Stance> {
         if round.host.has_foreign(self.address) {
             return Err(Stance::Conflict(format!("node {}", round.wanted.node)));
@@ -249,19 +247,12 @@ impl Address {
         if spec.is_on_all && self.side == Side::Idle && round.paths.is_stranded() {
             return Err(Stance::Unfit(Paths::STRANDED.to_owned()));
         }
-        if let Some((holder, ..)) = &self.holder
+        if let Some(holder) = last_holder
             && !is_holder
             && !spec.is_on_all
             && spec.move_term <= self.claim.highest_term(peers)
-            && self
-                .holder_offer
-                .as_ref()
-                .is_some_and(|it| round.nodes.has_closer_heir(it, peers))
         {
-            return Err(Stance::Unfit(format!(
-                "{} {holder}",
-                Stance::OTHER_SETTINGS
-            )));
+            round.nodes.check_settings(holder, peers)?;
         }
         self.broken_path = round
             .paths

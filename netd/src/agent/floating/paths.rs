@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use dataplane::floating::{is_ping_forbidden, reaches_any};
+use dataplane::floating::{answering, is_ping_forbidden};
 use gossip::floating::{Claim, Peer, Stance};
 use model::ServiceName;
 use model::edge::Floating;
@@ -170,11 +170,12 @@ impl Paths {
 /// A firewall may pass all but VXLAN, or all but pings.
 fn ping(node: IpAddr, tunnel_end: Option<IpAddr>) -> oneshot::Receiver<Reach> {
     let (sender, pending) = oneshot::channel();
-    let answers = |address| reaches_any(&[address]).unwrap_or(false);
     tokio::task::spawn_blocking(move || {
-        let is_direct = answers(node);
+        let answered =
+            answering(&Vec::from_iter(tunnel_end.into_iter().chain([node]))).unwrap_or_default();
+        let is_direct = answered.contains(&node);
         let is_usable = tunnel_end.map_or(is_direct, |it| {
-            answers(it) || is_direct && is_ping_forbidden(it)
+            answered.contains(&it) || is_direct && is_ping_forbidden(it)
         });
         sender.send(Reach {
             is_direct,

@@ -63,7 +63,7 @@ async fn start(directory: &TempDir, address: &str, text: &str) -> Peers {
         | Command::Shutdown(_)
         | Command::Hold(_)
         | Command::HoldApi
-        | Command::HoldAddresses(..)
+        | Command::HoldAddresses { .. }
         | Command::Tunnel(_)
         | Command::Manual(_) => {
             panic!("no subcommand was given")

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use model::edge::{ForwardedPorts, HostPort};
+use model::edge::HostPort;
 use model::spec::{Availability, ServiceSpec};
 
 use super::{BadEdge, ports};
@@ -35,7 +35,7 @@ pub struct AddressReport {
 
 impl AddressReport {
     pub(super) fn admits(&self, floating: &FloatingAddress, node: &Node) -> bool {
-        meets(node, &floating.constraints) && !self.unconnected.contains(&node.description.hostname)
+        floating.admits(node) && !self.unconnected.contains(&node.description.hostname)
     }
 }
 
@@ -166,7 +166,7 @@ impl NodeChange<'_> {
         let is_new =
             !report.admits(self.floating, self.before) && report.admits(self.floating, self.node);
         (is_new && report.unlike_holder.contains(name)).then(|| AddressLoss {
-            text: format!("{name} can take address {}, and lacks the ingress_from or address_hook of its holder", self.address),
+            text: format!("{name} becomes eligible for address {}, and lacks the ingress_from or address_hook of its holder", self.address),
             is_refused: true,
         })
     }
@@ -241,13 +241,8 @@ pub fn unreached_services(
     let names = Vec::from_iter(all.map(|it| it.spec.name.as_str()));
     (!names.is_empty()).then(|| {
         format!(
-            "the address does not reach the ports of {} in host mode{}",
-            names.join(", "),
-            if floating.ports == ForwardedPorts::All {
-                ports::UNTIL_JOIN
-            } else {
-                ""
-            }
+            "the address does not reach the ports of {} in host mode",
+            names.join(", ")
         )
     })
 }

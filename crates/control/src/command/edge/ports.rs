@@ -17,11 +17,7 @@ use crate::state::{Refusal, State};
 /// The first format with them.
 pub const ADDRESS_PORTS_SINCE: Format = Format::new(9);
 
-/// The end of a warning about a private service.
-pub(super) const UNTIL_JOIN: &str =
-    "; a node that joins can end that: to keep ports closed, use --forward or `from`";
-
-/// Replaces the ports of an address, and returns that.
+/// Replaces the ports of an address, admits its withheld nodes, and returns it.
 ///
 /// # Errors
 /// When it does not exist, there are too many ports, or a node is not upgraded.
@@ -48,6 +44,7 @@ pub fn set_address_ports(
             .get_mut(&address)
             .ok_or(BadEdge::NoAddress(address))?;
         it.ports = ports;
+        it.withheld.clear();
         Ok(it.clone())
     })
 }
@@ -115,6 +112,21 @@ pub fn address_warnings(state: &State, address: IpAddr, floating: &FloatingAddre
                 .map(|it| format!("no service publishes {it} in host mode yet")),
         )
         .collect()
+}
+
+/// Warnings of the services that are private in `state`, and that an address reaches in its `next` form.
+#[must_use]
+pub fn new_exposures(state: &State, address: IpAddr, next: &FloatingAddress) -> Vec<String> {
+    let Some(now) = addresses(state).find(|it| it.address == address) else {
+        return Vec::new();
+    };
+    let then = Placed {
+        floating: next,
+        ..now
+    };
+    let exposed =
+        specs(state).filter(|it| next.forwards(it) && then.reaches(it) && !now.reaches(it));
+    exposed.map(|it| exposure(address, it)).collect()
 }
 
 /// A warning if a service shares a port of an address with another server.
@@ -195,12 +207,12 @@ impl<'a> Placed<'a> {
             .filter(|it| it.is_wanted());
         tasks
             .filter_map(|it| self.state.get::<Node>(it.node?))
-            .any(|it| !meets(it, &self.floating.constraints))
+            .any(|it| !self.floating.admits(it))
     }
 
     fn nodes(&self) -> impl Iterator<Item = &'a Node> {
         let all = self.state.all::<Node>().map(AsRef::as_ref);
-        all.filter(|it| meets(it, &self.floating.constraints))
+        all.filter(|it| self.floating.admits(it))
     }
 
     /// The ports of standalone containers on its nodes, with their names.

@@ -8,7 +8,7 @@ use model::edge::{ForwardedPorts, HostPort, port_names};
 use model::spec::ServiceSpec;
 
 use super::holders::AddressReport;
-use super::ports::{UNTIL_JOIN, exposure, is_on_host};
+use super::ports::{exposure, is_on_host};
 use crate::object::{Edge, FloatingAddress, Node, Service};
 use crate::scheduler::meets;
 use crate::state::State;
@@ -128,7 +128,7 @@ fn change(
     } else if !floating.forwards(spec) {
         None
     } else if !reaches(spec) {
-        (before.is_some_and(answers) || known != ports).then(|| format!("address {address} does not reach {name} in host mode: its constraints exclude all nodes that can hold the address{UNTIL_JOIN}"))
+        (before.is_some_and(answers) || known != ports).then(|| format!("address {address} does not reach {name} in host mode: its constraints exclude all nodes that can hold the address"))
     } else if let Some(((port, protocol), node)) = withheld {
         Some(format!(
             "address {address} does not forward {port}/{protocol} to {name} while it is on {node}, where another server has that port"

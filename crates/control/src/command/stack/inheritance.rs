@@ -222,7 +222,7 @@ fn restrict_new_ports(state: &State, spec: &mut ServiceSpec, known: &[PublishSpe
                 port.from = known.from.clone();
             }
             // A label takes over only if it adds no client.
-            if !label.is_empty() && crate::lost::covers(&port.from, &label) {
+            if !label.is_empty() && port.from.covers(&label) {
                 port.from = own;
             }
         }

@@ -7,6 +7,7 @@ use model::spec::{NetworkSpec, ServiceSpec, policy};
 
 use super::{DeployStep, Direction, StackRefusal, Transition, about, stack_members};
 use crate::command::access::added;
+use crate::command::disruptions::unguarded_members;
 use crate::command::{
     CommandError, create_network, encrypt_network, network_warnings, path_warnings, remove_network,
 };
@@ -134,6 +135,7 @@ impl Transition<'_> {
                 "the list of network {name} no longer admits these clients: {rules}"
             ));
         }
+        let is_first = matches!(lists, [None, Some(_)]);
         match lists {
             [Some(_), None] => self.warn(format!(
                 "network {name} loses the restriction {}",
@@ -150,6 +152,11 @@ impl Transition<'_> {
             crate::command::policy::check_network(&self.draft, &spec)?;
             self.is_revised = true;
             self.draft.change(now.id, |it: &mut Network| it.spec = spec);
+        }
+        if is_first {
+            for warning in unguarded_members(&self.draft, now.id) {
+                self.warn(warning);
+            }
         }
         Ok(())
     }

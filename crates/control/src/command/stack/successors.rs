@@ -102,6 +102,7 @@ pub fn refuse_once(
         .chain(original.take(1))
         .chain(inherited_list(spec).filter(|_| !returns || spec.has_default_clients()))
         .chain(labels::idle_restrictions(draft, spec))
+        .chain(bypassed_list(draft, spec).filter(|_| !returns))
         .chain(wider_networks(draft, spec))
         .chain(lost_server(
             draft,
@@ -119,6 +120,13 @@ pub fn refuse_once(
         .insert(spec.name.to_string(), (draft.time(), reasons.clone()));
     draft.put(history);
     told.is_none_or(|it| it.1 != reasons).then_some(reasons)
+}
+
+/// A service that names its clients, and is open to all by a published port. One with `none` is meant to be reached that way.
+fn bypassed_list(state: &State, spec: &ServiceSpec) -> Option<String> {
+    let clients = model::spec::policy::Policy::of_service(spec).ok()?.from?;
+    crate::command::disruptions::unguarded_targets(state, None, spec)
+        .filter(|_| !clients.is_empty())
 }
 
 /// Compares a service with those that its deploy has pruned: with any that has no successor yet, if none has its program.

@@ -1,6 +1,6 @@
 //! The addresses that the holder has given to tasks. The next netd needs them for rules with names.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::net::IpAddr;
@@ -11,8 +11,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::server::observer::{Observer, Resolved};
 
-/// Most different answers in one absence of netd.
-const MAX_ANSWERS: usize = 16_384;
+/// Most different answers to one task in one absence of netd.
+const MAX_ANSWERS: usize = 1024;
 const BACKLOG: usize = 64;
 
 /// A record of the file: the task, its names and their addresses. Neighbouring releases exchange it.
@@ -29,8 +29,9 @@ pub(super) fn record(place: &Path, tasks: BTreeSet<PathBuf>) -> io::Result<Obser
     std::thread::Builder::new()
         .name("answers".to_owned())
         .spawn(move || {
-            let mut known = BTreeSet::new();
+            let mut all = BTreeMap::<_, BTreeSet<_>>::new();
             while let Some(it) = received.blocking_recv() {
+                let known = all.entry(it.namespace.clone()).or_default();
                 let answer = (it.namespace, it.names, it.addresses.into_iter().collect());
                 if known.len() < MAX_ANSWERS
                     && !known.contains(&answer)

@@ -127,16 +127,17 @@ impl Claims {
             .offers
             .iter()
             .flat_map(|(node, it)| it.kept_ports.iter().map(|it| (*it, node.clone())));
-        let faulty = self.alive.iter().filter(|it| matches!(&it.1.stance, Stance::Unfit(reason) if ![Floating::DRAINED, Floating::UNMATCHED].contains(&&**reason)));
+        let faulty = self.alive.iter().filter(|it| matches!(&it.1.stance, Stance::Unfit(reason) if ![Floating::DRAINED, Floating::UNMATCHED, Floating::WITHHELD].contains(&&**reason)));
         let holders = Vec::from_iter(
             self.holder_names()
                 .into_iter()
                 .filter_map(|it| self.offers.get(it)),
         );
-        let unlike = self
-            .other_offers
-            .iter()
-            .filter(|it| holders.iter().any(|holder| !it.1.can_replace(holder)));
+        let unlike = self.other_offers.iter().filter(|it| {
+            holders
+                .iter()
+                .any(|holder| !it.1.terms().can_replace(&holder.terms()))
+        });
         AddressReport {
             unlike_holder: unlike.map(|it| it.0.clone()).collect(),
             unfit: faulty.map(|it| it.0.clone()).collect(),
@@ -153,14 +154,14 @@ impl Claims {
         let (other, its) = self
             .offers
             .iter()
-            .find(|it| !it.1.can_replace(offer) || !offer.can_replace(it.1))?;
+            .find(|it| it.1.terms() != offer.terms())?;
         Some(if its.clients == offer.clients {
             format!(
                 "only one of {first} and {other} has an address_hook: give it to both, or the address a --constraint"
             )
         } else {
             format!(
-                "{first} and {other} admit different clients by ingress_from: give them one list, or the address a --constraint"
+                "{first} and {other} admit different clients by ingress_from, and no failover admits more: give them one list, or the address a --constraint"
             )
         })
     }
