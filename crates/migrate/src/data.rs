@@ -13,8 +13,15 @@ use crate::survey::{Machine, Survey};
 const HOSTNAME: &str = "{{.Node.Hostname}}";
 const SLOT: &str = "{{.Task.Slot}}";
 /// Sources of binds that every node has, and that hold no data.
-const OF_SYSTEM: [&str; 7] = [
-    "/dev",
+const OF_SYSTEM: [&str; 14] = [
+    "/dev/fuse",
+    "/dev/kmsg",
+    "/dev/log",
+    "/dev/net",
+    "/dev/null",
+    "/dev/random",
+    "/dev/urandom",
+    "/dev/zero",
     "/proc",
     "/run/docker.sock",
     "/sys",
@@ -38,8 +45,9 @@ fn is_below(path: &str, roots: &[&str]) -> bool {
 }
 
 pub(crate) fn binds(spec: &Value) -> impl Iterator<Item = &Value> {
-    spec::mounts(spec)
-        .filter(|it| it["Type"] == "bind" && !is_below(text(&it["Source"]), &OF_SYSTEM))
+    // A single device, such as a serial port, is that of one node, and may bear only one user.
+    let is_of_system = |it: &str| Path::new(it) == Path::new("/dev") || is_below(it, &OF_SYSTEM);
+    spec::mounts(spec).filter(move |it| it["Type"] == "bind" && !is_of_system(text(&it["Source"])))
 }
 
 /// The paths that a node needs for a new task of a service. A running one outlives their removal.
@@ -213,12 +221,6 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
         {
             found.add(survey, node, name, Some(path.to_owned()));
         }
-    }
-    let slots = tasks
-        .iter()
-        .filter_map(|(_, it)| it.name().rsplit('.').nth(1)?.parse().ok());
-    if has_volumes_by_slot(spec) && slots.max() > spec::replicas(spec) {
-        found.blockers.insert("its slots have gaps, and netd would mount the volumes of the first ones: scale it up to its highest slot".to_owned());
     }
     let is_on_host = survey.networks_of(service).any(|it| it["Name"] == "host");
     let has_host_ports = items(&service.endpoint["Ports"])

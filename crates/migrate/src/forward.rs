@@ -107,6 +107,7 @@ impl Migration {
         }
         refuse(remarks.blockers.into_iter().collect())?;
         self.park_for_good(survey, group).await?;
+        self.add_guards(group).await?;
         (self.report)(format!("{}: has moved before", group.name()));
         Ok(())
     }
@@ -237,7 +238,13 @@ impl Migration {
     ) -> Result<()> {
         if group.stops_first {
             self.restart(journal, survey, group).await?;
-            self.add_guards(survey, group).await?;
+            // netd's tasks are healthy, so this is no reason to return.
+            if let Err(error) = self.add_guards(group).await {
+                (self.report)(format!(
+                    "{}: dockerd may still mount volumes of these names, so repeat this command: {error}",
+                    group.name()
+                ));
+            }
             self.declare_devices(other_copies(group, survey)).await?;
         } else {
             self.await_tasks(Side::Netd, group).await?;
@@ -334,7 +341,40 @@ impl Migration {
         }
         self.note_specs(group).await?;
         journal.enter(&self.netd, group, Phase::Switching).await?;
-        self.await_health(survey, group).await
+        self.await_health(survey, group).await?;
+        self.until(async || self.idle_volumes(survey, group).await)
+            .await
+    }
+
+    /// A reason for each volume that a task of the swarm has had, and none of netd has. `survey` is from before the stop.
+    async fn idle_volumes(&self, survey: &Survey, group: &Group) -> Result<Vec<String>> {
+        let own = self.netd.cluster_volumes().await?;
+        let mut reasons = Vec::new();
+        for (name, member) in &group.services {
+            let is_waived = [name, &format!("tasks:{name}")]
+                .iter()
+                .any(|it| self.options.ignore.contains(it));
+            let mounts = Vec::from_iter(survey.tasks(&member.id).flat_map(|(machine, task)| {
+                task.volumes().map(|it| (&machine.node.name, &it.name))
+            }));
+            let idle = member.volumes.iter().filter(|copy| {
+                // Replicas may gather on fewer nodes.
+                let is_copy = |it: &&api::Volume| {
+                    it.name == copy.name
+                        && (member.replicas > Some(1) || it.node.as_ref() == Some(&copy.node))
+                };
+                mounts.contains(&(&copy.node, &copy.source))
+                    && own.iter().filter(is_copy).all(|it| it.used_by.is_empty())
+            });
+            let idle = idle.filter(|_| member.running > 0 && !is_waived);
+            reasons.extend(idle.map(|it| {
+                format!(
+                    "{name} runs without its volume {} on {} (or use --ignore {name})",
+                    it.name, it.node
+                )
+            }));
+        }
+        Ok(reasons)
     }
 
     /// Records the specs that the move has just written, so that `back` finds later changes.

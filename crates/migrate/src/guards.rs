@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use api::cluster::Node;
 use serde_json::{Value, json};
 
 use crate::engine::Call;
 use crate::error::{Result, found};
-use crate::journal::Group;
-use crate::objects::Volume;
+use crate::journal::{Group, Phase};
+use crate::objects::{Container, Volume, list};
 use crate::session::Migration;
 use crate::step::Step;
 use crate::survey::Survey;
@@ -21,29 +22,77 @@ fn names(group: &Group) -> BTreeSet<&String> {
         .collect()
 }
 
+/// A sentence for each node on which dockerd could make an empty volume in place of a moved one.
+pub(crate) fn gaps(group: &Group, survey: &Survey) -> Vec<String> {
+    let gaps = survey.members().filter_map(|(_, machine)| {
+        let lost = list(names(group).into_iter().filter(|it| machine.volume(it).is_none()));
+        (group.phase == Phase::Moved && !lost.is_empty()).then(|| format!(
+            "{}: dockerd would start a container on a new volume {lost}: repeat `netctl migrate move {}`",
+            machine.node.name, group.name().replace(',', "")
+        ))
+    });
+    gaps.collect()
+}
+
+impl Container {
+    /// Whether it has ended, and was a task of the group or the holder of its volumes.
+    fn is_spent(&self, group: &Group) -> bool {
+        let service = self.service().or(self.labels.get(Self::HOLDER));
+        !self.runs() && service.is_some_and(|it| group.has(it))
+    }
+}
+
 impl Migration {
-    /// On the nodes whose copy has not moved, unless a running container without a service has that.
-    pub(crate) async fn add_guards(&self, survey: &Survey, group: &Group) -> Result<()> {
+    /// Guards each name on each node, and hides unused copies. It leaves devices, new volumes, and those of running containers.
+    pub(crate) async fn add_guards(&self, group: &Group) -> Result<()> {
+        let survey = self.survey().await?;
         for (_, machine) in survey.members() {
+            let node = &machine.node;
             for name in names(group) {
                 let has_moved = group
                     .volumes()
                     .iter()
-                    .any(|it| it.source == *name && it.node == machine.node.name);
-                let mut others = machine
-                    .facts
-                    .containers
-                    .iter()
-                    .filter(|it| it.service().is_none() && it.runs());
-                if machine.volume(name).is_none() {
-                    let spec = json!({"Name": name, "DriverOpts": {"type": "none", "o": "bind", "device": Volume::GUARD}});
-                    self.dockerd::<Value>(&machine.node, Call::post("/volumes/create", spec))
-                        .await?;
-                } else if !has_moved && !others.any(|it| it.volumes().any(|it| it.name == *name)) {
-                    self.on::<()>(&machine.node, Step::Hide(name.clone()))
-                        .await?;
+                    .any(|it| it.source == *name && it.node == node.name);
+                let containers = machine.facts.containers.iter();
+                let users =
+                    Vec::from_iter(containers.filter(|it| it.volumes().any(|it| it.name == *name)));
+                match machine.volume(name) {
+                    None => self.create_guard(node, name).await?,
+                    // A prune spares only volumes with options.
+                    Some(volume)
+                        if volume.is_vacated && users.iter().all(|it| it.is_spent(group)) =>
+                    {
+                        // Jobs are not parked, so their logs are not kept yet.
+                        let logs = Step::KeepLogs(users.iter().copied().cloned().collect());
+                        self.on::<Value>(node, logs).await?;
+                        self.remove_with(node, name, &users).await?;
+                        self.create_guard(node, name).await?;
+                    }
+                    Some(_)
+                        if has_moved
+                            || users.iter().any(|it| it.service().is_none() && it.runs()) => {}
+                    Some(_) => self.on(node, Step::Hide(name.clone())).await?,
                 }
             }
+        }
+        Ok(())
+    }
+
+    async fn create_guard(&self, node: &Node, name: &str) -> Result<()> {
+        let spec = json!({"Name": name, "DriverOpts": {"type": "none", "o": "bind", "device": Volume::GUARD}});
+        let created = self.dockerd::<Value>(node, Call::post("/volumes/create", spec));
+        created.await.map(drop)
+    }
+
+    /// Removes a volume without files, and the containers that have it.
+    async fn remove_with(&self, node: &Node, name: &str, users: &[&Container]) -> Result<()> {
+        let containers = users.iter().map(|it| format!("/containers/{}", it.id));
+        for path in containers.chain([format!("/volumes/{name}")]) {
+            // The swarm may be removing a container, too.
+            self.until(async || {
+                found(self.dockerd::<Value>(node, Call::delete(&path)).await).map(|_| Vec::new())
+            })
+            .await?;
         }
         Ok(())
     }
@@ -77,15 +126,8 @@ impl Migration {
                     .containers
                     .iter()
                     .filter(|it| it.volumes().any(|it| it.name == *name));
-                for path in users
-                    .map(|it| format!("/containers/{}", it.id))
-                    .chain([format!("/volumes/{name}")])
-                {
-                    found(
-                        self.dockerd::<Value>(&machine.node, Call::delete(path))
-                            .await,
-                    )?;
-                }
+                self.remove_with(&machine.node, name, &Vec::from_iter(users))
+                    .await?;
             }
         }
         Ok(())

@@ -67,7 +67,7 @@ pub(crate) struct Container {
 }
 
 impl Container {
-    /// The label of a container that keeps the unnamed volumes of a task, with the ID of the task's service.
+    /// The label of a container that keeps the image or the volumes of a task, with the ID of the task's service.
     pub(crate) const HOLDER: &str = "netd.migrate.holds";
 
     pub(crate) fn service(&self) -> Option<&String> {
@@ -112,6 +112,8 @@ pub(crate) struct Volume {
     pub(crate) has_files: bool,
     /// Whether a move has set files aside as `_data.unused`.
     pub(crate) has_unused_files: bool,
+    /// Whether a move has left nothing in its directory.
+    pub(crate) is_vacated: bool,
     /// The target, if its directory is a symbolic link.
     pub(crate) link: Option<PathBuf>,
     /// The size of a volume that rename(2) cannot move to netd's directory.
@@ -135,9 +137,7 @@ impl Volume {
 
     /// Whether it has a name, and may have files.
     pub(crate) fn holds_data(&self) -> bool {
-        let is_unnamed =
-            self.name.len() == 64 && self.name.bytes().all(|it| it.is_ascii_hexdigit());
-        !is_unnamed && (self.has_files || self.is_device() || self.driver != "local")
+        !is_unnamed(&self.name) && (self.has_files || self.is_device() || self.driver != "local")
     }
 
     /// The directory of one with `o=bind`.
@@ -145,6 +145,11 @@ impl Volume {
         let is_bind = self.is_device() && self.options.get("o")?.contains("bind");
         Some(self.options.get("device").filter(|_| is_bind)?)
     }
+}
+
+/// Whether dockerd has made up the name of a volume.
+pub(crate) fn is_unnamed(volume: &str) -> bool {
+    volume.len() == 64 && volume.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
 /// Go writes empty lists and maps as `null`.

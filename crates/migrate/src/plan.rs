@@ -316,14 +316,18 @@ impl Migration {
     pub async fn plan(&self) -> Result<Plan> {
         let journal = Journal::read(&self.netd).await?;
         if journal.is_final {
-            let is_left = self.machines().await?.iter().any(|it| {
-                journal.covers(&it.node.id, it.swarm_id())
-                    && (it.fault.is_some() || !it.swarm_id().is_empty())
-            });
-            return Ok(Plan {
-                next: if is_left { "netctl migrate finish" } else { "" }.to_owned(),
-                ..Plan::default()
-            });
+            let (mut plan, machines) = (Plan::default(), self.machines().await?);
+            for it in machines
+                .iter()
+                .filter(|it| journal.covers(&it.node.id, it.swarm_id()))
+            {
+                if it.fault.is_some() || !it.swarm_id().is_empty() {
+                    "netctl migrate finish".clone_into(&mut plan.next);
+                } else if !it.facts.info.is_null() {
+                    plan.remarks.notes.insert(format!("{}: dockerd still has Docker's socket: `netctl migrate finish` names the remaining step", it.node.name));
+                }
+            }
+            return Ok(plan);
         }
         let survey = self.survey().await?;
         let mut plan = self.examine(&survey, &groups(&survey, &journal)).await?;
@@ -398,6 +402,9 @@ impl Migration {
             plan.remarks
                 .notes
                 .extend(removed(group, survey).map(|it| it.1));
+            plan.remarks
+                .notes
+                .extend(crate::guards::gaps(group, survey));
             let revived = list(revived(group, survey).map(Object::name));
             if !revived.is_empty() {
                 plan.remarks.notes.insert(format!("something has started {revived} in the swarm again: point it at netd; `move` stops them, and copies none of its changes"));

@@ -253,6 +253,16 @@ impl Migration {
             }
             created => created?,
         };
+        let own = self.own_network(network).await?.unwrap_or_default();
+        let [theirs, own] = [network, &own].map(|it| items(&it["IPAM"]["Config"]));
+        for (theirs, own) in theirs.iter().zip(own) {
+            let [theirs, own] = [theirs, own].map(|it| text(&it["Gateway"]));
+            if !theirs.is_empty() && theirs != own {
+                (self.report)(format!(
+                    "network {name} has the gateway {own} in netd, and {theirs} in the swarm"
+                ));
+            }
+        }
         text(&created["Warning"])
             .lines()
             .for_each(|it| (self.report)(it.to_owned()));

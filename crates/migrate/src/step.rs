@@ -1,6 +1,7 @@
 //! The requests that netctl sends to single nodes, and their answers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -89,10 +90,24 @@ pub(crate) struct Facts {
     pub(crate) restrictions: Vec<String>,
     /// The chains of the host's firewall that may refuse or redirect clients.
     pub(crate) chains: BTreeSet<String>,
+    /// The ports and protocols on which the node's own processes serve others.
+    #[serde(default)]
+    pub(crate) servers: BTreeSet<(u64, String)>,
+    /// The connected UDP sockets of the node's own processes.
+    #[serde(default)]
+    pub(crate) senders: BTreeSet<Sender>,
     /// Of netd's state directory.
     pub(crate) free_bytes: u64,
     /// Of dockerd's volumes, if they are on another file system.
     pub(crate) separate_free_bytes: Option<u64>,
+}
+
+/// The peer of a connected UDP socket. It stays the same when a port passes to the other cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Sender {
+    pub(crate) peer: SocketAddr,
+    /// Whether it is the node itself.
+    pub(crate) is_local: bool,
 }
 
 /// The TCP ports that a container serves to others.

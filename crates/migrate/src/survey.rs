@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use api::NodeApi as _;
 use api::cluster::Node;
 use futures_util::future::{join_all, try_join_all};
+use ipnetwork::IpNetwork;
 use serde_json::Value;
 
 use crate::engine::Call;
 use crate::error::{Error, Result};
-use crate::objects::{Container, Object, Volume, items, text};
+use crate::objects::{Container, Object, Volume, items, list, text};
 use crate::session::Migration;
-use crate::step::{Facts, Step};
+use crate::step::{Facts, Sender, Step};
 
 /// A node of netd's cluster.
 #[derive(Debug)]
@@ -128,6 +129,32 @@ impl Survey {
             .filter(move |(_, it)| it.runs() && it.service().is_some_and(|it| it == service_id))
     }
 
+    /// A sentence for each UDP port of a service to which a node's process has connected. For netd's ports that is a
+    /// connection to a task in the `ingress` subnets.
+    pub(crate) fn lost_senders(&self, service: &Object, ingress: &[IpNetwork]) -> Vec<String> {
+        let lost = |port: &Value| {
+            let is_lost = |it: &Sender| {
+                let is_to_task = ingress.iter().any(|subnet| subnet.contains(it.peer.ip()));
+                is_to_task && port["TargetPort"] == it.peer.port()
+                    || ingress.is_empty() && it.is_local && port["PublishedPort"] == it.peer.port()
+            };
+            let nodes = self
+                .machines
+                .iter()
+                .filter(|it| it.facts.senders.iter().any(is_lost));
+            let nodes = list(nodes.map(|it| &it.node.name));
+            (!nodes.is_empty()).then(|| format!(
+                "processes of {nodes}, such as log drivers, have a socket connected to port {}/udp, and lose {} until they connect again: restart them afterwards",
+                port["PublishedPort"], service.name()
+            ))
+        };
+        let ports = items(&service.endpoint["Ports"]).iter();
+        ports
+            .filter(|it| it["Protocol"] == "udp")
+            .filter_map(lost)
+            .collect()
+    }
+
     pub(crate) fn networks_of(&self, service: &Object) -> impl Iterator<Item = &Value> {
         attachments(&service.spec)
             .iter()
@@ -182,12 +209,12 @@ impl Migration {
                     .collect(),
             ));
         };
-        let list = |path| self.dockerd::<Vec<Object>>(manager, Call::get(path));
+        let objects = |path| self.dockerd::<Vec<Object>>(manager, Call::get(path));
         let (nodes, mut services, secrets, configs) = tokio::try_join!(
-            list("/nodes"),
-            list("/services"),
-            list("/secrets"),
-            list("/configs")
+            objects("/nodes"),
+            objects("/services"),
+            objects("/secrets"),
+            objects("/configs")
         )?;
         services.sort_by(|one, other| one.name().cmp(other.name()));
         let listed: Vec<Value> = self.dockerd(manager, Call::get("/networks")).await?;

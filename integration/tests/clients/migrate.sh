@@ -66,13 +66,26 @@ refuses 'second writer of*shared*host-gateway is' migrate move job
 swarm network create -d overlay --internal -o com.docker.network.bridge.enable_icc=false closed >/dev/null
 start closed --replicas 0 --network closed --endpoint-mode dnsrr --publish published=8082,target=8080,mode=host web:1
 refuses 'would be open in netd*ignores enable_icc' migrate move closed
-start slots --mode global --mount 'src=of-{{.Task.Slot}},dst=/data' web:1
+start slots --mode global --hostname 'mq-{{.Node.ID}}' --mount 'src=of-{{.Task.Slot}},dst=/data' web:1
 start reader --replicas 0 --mount "type=bind,src=$(swarm info -f '{{.DockerRootDir}}')/volumes,dst=/all,readonly" web:1
-refuses 'reader binds*slots*has an ID' migrate plan
+refuses 'reader binds*slots*or a config has an ID*bind has an ID' migrate plan
 start inner --constraint node.hostname==n1 --publish published=8083,target=80,mode=host \
     --mount "src=inner,dst=/data,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=$(swarm volume inspect -f '{{.Mountpoint}}' split)" web:1 httpd -f -p 0.0.0.0:80
 eventually refuses 'it binds*split*port 8083 would refuse IPv6' migrate move inner
-swarm service rm inner on-n1 on-n2 job closed slots reader >/dev/null
+echo 'myid={{.Task.Slot}}' | swarm config create --template-driver golang myid - >/dev/null
+start keeper --replicas 2 --replicas-max-per-node 1 --config myid --mount "type=bind,src=$PWD/shared,dst=/data" web:1
+eventually refuses 'keeper*its tasks know their slots' migrate plan
+swarm run -d --name owner --stop-signal KILL -p 8084:8080 web:1 >/dev/null
+start taker --replicas 0 --publish published=8084,target=80,mode=host web:1
+refuses 'another server has its port 8084 on n1' migrate move taker
+swarm rm -f owner >/dev/null
+swarm run --rm --network none -v plain:/data web:1 touch /data/file
+start stated --replicas 0 --mount src=plain,dst=/data,volume-opt=type=tmpfs,volume-opt=device=tmpfs web:1
+refuses 'plain on n1 lacks the options' migrate move stated
+start logs --replicas 0 --publish published=12201,target=80,protocol=udp,mode=host web:1
+sending() { nsenter "--net=/run/netns/$LAB-n1" bash -c 'exec 3>/dev/udp/127.0.0.1/12201; "$@"' - "$PROGRAMS/netctl" --socket n1.sock "$@"; }
+refuses 'processes of n1*12201/udp' sending migrate move logs
+swarm service rm taker stated keeper logs inner on-n1 on-n2 job closed slots reader >/dev/null
 echo other | netctl secret create name - >/dev/null
 netctl node update --availability pause n2 >/dev/null
 refuses 'n2 stays "pause"*secret name has other data' migrate prepare
@@ -88,8 +101,12 @@ migrate move web >&2
 prints '' swarm ps -q
 swarm run -d --name lone --stop-signal KILL -p 8091:8080 web:1 >/dev/null
 eventually prints 'from an image' inside web timeout 5 wget -qO- "$NODE:8091"
+prints 'from an image' inside web sh -c 'timeout 5 wget -qO- "$(ip route | awk "/default/ {print \$3}"):8091"'
 prints 'from an image' swarm exec lone timeout 5 wget -qO- "$NODE:8080"
 prints '' inside web sh -c "timeout 1 wget -qO- $(swarm inspect -f '{{.NetworkSettings.Networks.bridge.IPAddress}}' lone):8080 2>/dev/null || true"
+ingress=$(inside web ip -4 -o address | awk -v own="$(ip -n "$LAB-n1" -4 -o route | awk '/dev ni/ {split($1, it, "."); print it[1] "." it[2] "."; exit}')" 'index($4, own) == 1 {print $4}')
+prints 'from an image' nsenter "--net=/run/netns/$LAB-n1" curl -sm 5 "${ingress%/*}:8080"
+prints '' swarm exec lone sh -c "timeout 1 wget -qO- ${ingress%/*}:8080 2>/dev/null || true"
 swarm rm -f lone >/dev/null
 inside web cat /run/secrets/bytes | cmp - bytes
 prints web inside web cat /run/secrets/name
@@ -165,6 +182,11 @@ swarm node update --label-add disk=fast n2 >/dev/null
 swarm node update --label-add late=yes n2 >/dev/null
 prints '*n2 does not get late=*' migrate prepare
 on swarm/n2 system prune --volumes -f >/dev/null
+refuses 'has-moved-to-netd' on swarm/n2 run --rm --network none -v named:/data web:1 true
+on swarm/n2 volume rm named >/dev/null
+prints '*n2: dockerd would start a container on a new volume named*' migrate status
+migrate move db >&2
+refuses 'has-moved-to-netd' on swarm/n2 run --rm --network none -v named:/data web:1 true
 refuses 'empty /data/unnamed' migrate back db
 migrate back db --ignore unnamed >&2
 prints '2 2' sorted in_swarm n2 db cat /data/file /data/unnamed/file
@@ -253,6 +275,14 @@ migrate back large --ignore store >&2
 in_swarm n1 store ls /data/file >&2
 swarm service rm store app >/dev/null
 
+# A return would cut off a sender of the node.
+start logs --constraint node.hostname==n1 --publish published=12201,target=80,protocol=udp,mode=host web:1
+eventually in_swarm n1 logs true
+eventually migrate move logs
+refuses 'processes of n1*12201/udp' sending migrate back logs
+migrate back logs >&2
+swarm service rm logs >/dev/null
+
 # A host port ties a task to its node only for the switch.
 swarm network create -d overlay --attachable --subnet 10.77.0.0/24 --gateway 10.77.0.254 near >/dev/null
 start loose --network near --endpoint-mode dnsrr --publish published=8081,target=8080,mode=host web:1
@@ -261,7 +291,7 @@ eventually is_ready
 netctl network create near >/dev/null
 refuses 'network near with other settings' migrate plan
 netctl network rm near >/dev/null
-migrate move loose >&2
+prints '*side by side*gateway 10.77.0.1 in netd*runs in netd' migrate move loose
 (($(netctl service ps --quiet loose | wc -l) == 1)) || fail 'the task has been replaced'
 prints 0 service loose '{{len .Spec.TaskTemplate.Placement.Constraints}}'
 docker run -d --name guest --network near --stop-signal KILL "$(service loose '{{.Spec.TaskTemplate.ContainerSpec.Image}}')" >/dev/null
@@ -304,7 +334,9 @@ rm progress
 # A change after an interrupted move is not lost, and a removed service has not moved.
 "$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m move loose 2>progress &
 eventually grep -q 'switching the ports' progress
-kill -KILL $!
+kill -INT $!
+wait $! && fail 'an interrupted move has succeeded'
+prints '*interrupted*repeat this command*' cat progress
 eventually update loose --label-add changed=yes
 refuses 'loose has changed in netd' migrate back loose --force
 migrate move loose >&2

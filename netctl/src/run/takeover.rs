@@ -31,8 +31,8 @@ pub(super) async fn execute(
         }
         MigrateVerb::Status(format) => object(&migration.plan().await?, &format, summary, out)?,
         MigrateVerb::Prepare => migration.prepare().await?,
-        MigrateVerb::Move(stacks) => migration.move_stacks(&stacks.names).await?,
-        MigrateVerb::Back(stacks) => migration.back(&stacks.names).await?,
+        MigrateVerb::Move(stacks) => attended(migration.move_stacks(&stacks.names)).await?,
+        MigrateVerb::Back(stacks) => attended(migration.back(&stacks.names)).await?,
         MigrateVerb::Finish { yes }
             if yes || confirm("End the swarm, and with it the way back?") =>
         {
@@ -43,6 +43,18 @@ pub(super) async fn execute(
         }
     }
     Ok(())
+}
+
+/// Awaits a command whose interruption may leave a stack down.
+async fn attended<E>(work: impl Future<Output = Result<(), E>>) -> Result<(), Failure>
+where
+    Failure: From<E>,
+{
+    const ADVICE: &str = "interrupted, and a stack with data may be down: repeat this command, or see `netctl migrate status`";
+    tokio::select! {
+        ended = Box::pin(work) => Ok(ended?),
+        Ok(()) = tokio::signal::ctrl_c() => Err(Failure::Over(ADVICE.to_owned())),
+    }
 }
 
 impl Shown for Plan {

@@ -195,8 +195,17 @@ impl Migration {
                 );
             }
         }
+        let networks: Vec<Value> = Call::get("/networks").to(&self.netd).await?;
+        let subnets = networks
+            .iter()
+            .filter(|it| it["Ingress"] == true)
+            .flat_map(|it| items(&it["IPAM"]["Config"]));
+        let ingress = Vec::from_iter(subnets.filter_map(|it| text(&it["Subnet"]).parse().ok()));
         for own in services() {
             let name = own.name();
+            for reason in survey.lost_senders(own, &ingress) {
+                remarks.object(&self.options, "senders", reason);
+            }
             if spec::is_job(&own.spec)
                 && tasks
                     .iter()

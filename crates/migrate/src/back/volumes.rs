@@ -63,11 +63,7 @@ impl Migration {
                 .iter()
                 .filter(|it| it.service == *name && it.state == "running");
             let runners = BTreeSet::from_iter(runners.map(|it| it.node.clone()));
-            if group.phase == Phase::Moved
-                && member.is_loose
-                && !group.stops_first
-                && !runners.is_empty()
-            {
+            if group.phase == Phase::Moved && member.is_loose && !runners.is_empty() {
                 member.nodes = runners;
             }
             check_copies(

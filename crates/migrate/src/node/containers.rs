@@ -1,19 +1,18 @@
-//! The parts of dockerd's containers that its API does not show: their sockets, and the files of their logs.
+//! The things that dockerd's API does not show: the sockets of its containers and of their node, and the files of their logs.
 
 use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use model::FIRST_EPHEMERAL;
 use serde_json::Value;
 
 use super::{Daemons, blocking};
 use crate::engine::Call;
 use crate::error::Result;
 use crate::objects::{Container, items, text};
-use crate::step::Listener;
-
-/// The kernel picks ports from here on, and others at the next start.
-const FIRST_EPHEMERAL: u16 = 32768;
+use crate::step::{Listener, Sender};
 
 pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
     let theirs: Vec<Container> = Call::get("/containers/json").to(&node.dockerd).await?;
@@ -45,7 +44,7 @@ pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
     .await
 }
 
-/// The listening sockets in `/proc/net/tcp` that are bound to all addresses.
+/// The listening sockets in `/proc/net/tcp` that are bound to all addresses, without those that may get another port at the next start.
 fn served_ports(table: &str) -> BTreeSet<u16> {
     let port = |line: &str| {
         let [_, local, _, "0A", ..] = Vec::from_iter(line.split_whitespace())[..] else {
@@ -59,6 +58,57 @@ fn served_ports(table: &str) -> BTreeSet<u16> {
         .filter_map(port)
         .filter(|it| *it < FIRST_EPHEMERAL)
         .collect()
+}
+
+pub(super) fn senders() -> BTreeSet<Sender> {
+    let sender = |(local, peer): (SocketAddr, SocketAddr)| {
+        let is_local = peer.ip().is_loopback() || peer.ip() == local.ip();
+        Sender { peer, is_local }
+    };
+    own_sockets("udp", "01").into_iter().map(sender).collect()
+}
+
+pub(super) fn servers() -> BTreeSet<(u64, String)> {
+    let all = [("tcp", "0A"), ("udp", "07")].map(|(protocol, state)| {
+        let ends = own_sockets(protocol, state).into_iter().map(|it| it.0);
+        let public = ends.filter(|it| !it.ip().is_loopback());
+        public.map(|it| (it.port().into(), protocol.to_owned()))
+    });
+    all.into_iter().flatten().collect()
+}
+
+/// The two ends of the node's sockets in one state of include/net/tcp_states.h.
+fn own_sockets(protocol: &str, state: &str) -> Vec<(SocketAddr, SocketAddr)> {
+    let tables = ["", "6"].map(|family| read(format!("/proc/self/net/{protocol}{family}").into()));
+    let ends = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
+        [_, local, remote, found, ..] if found == state => read_end(local).zip(read_end(remote)),
+        _ => None,
+    };
+    tables.concat().lines().filter_map(ends).collect()
+}
+
+/// An address as words in the host's order, and a port.
+fn read_end(text: &str) -> Option<SocketAddr> {
+    let (address, port) = text.split_once(':')?;
+    let word = |at: usize| {
+        Some(
+            u32::from_str_radix(address.get(at..at + 8)?, 16)
+                .ok()?
+                .to_ne_bytes(),
+        )
+    };
+    let bytes = (0..address.len())
+        .step_by(8)
+        .map(word)
+        .collect::<Option<Vec<_>>>()?
+        .concat();
+    let address = <[u8; 4]>::try_from(&bytes[..])
+        .map(IpAddr::from)
+        .or_else(|_| <[u8; 16]>::try_from(&bytes[..]).map(IpAddr::from));
+    Some(SocketAddr::new(
+        address.ok()?.to_canonical(),
+        u16::from_str_radix(port, 16).ok()?,
+    ))
 }
 
 /// Processes end, and a kernel without IPv6 lacks its files.

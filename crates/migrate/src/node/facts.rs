@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::{Daemons, blocking, files, firewall};
+use super::{Daemons, blocking, containers, files, firewall};
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::objects::{Volume, items, text};
@@ -42,6 +42,7 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
                 .filter(|it| it.driver == "local" && it.options.is_empty())
             {
                 volume.has_files = files::has_files(&volume.mountpoint)?;
+                volume.is_vacated = !files::has_files(volume.mountpoint.parent().unwrap_or(state))?;
                 volume.link = volume.mountpoint.read_link().ok();
                 volume.has_unused_files = files::has_files(&files::unused(&volume.mountpoint))?;
                 volume.copy_bytes = files::crosses_mounts(&volume.mountpoint, &own)
@@ -81,6 +82,8 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
             })
             .collect(),
         restrictions: restrictions(&info, &settings),
+        servers: containers::servers(),
+        senders: containers::senders(),
         chains: firewall::refusing_chains().await,
         settings: settings
             .as_object()

@@ -54,6 +54,7 @@ impl Migration {
                 "only the swarm has autolock: run `netctl cluster update --autolock`".to_owned(),
             );
         }
+        remarks.notes.extend(groups.iter().flat_map(differences));
         for (_, machine) in survey.members() {
             examine(machine, groups, &self.options, &mut remarks);
         }
@@ -80,6 +81,9 @@ impl Migration {
                     format!("{node}: {}: {}", it.message, it.advice),
                 );
             }
+            if findings.iter().any(|it| it.name == "masquerade") {
+                remarks.object(&self.options, "masquerade", format!("{node}: with masquerading in eBPF, netd's tasks reach the unpublished ports of dockerd's containers: remove that setting until `finish`"));
+            }
         }
         Ok(remarks)
     }
@@ -104,6 +108,32 @@ impl Survey {
         });
         silent.chain(missing).collect()
     }
+}
+
+/// The effects that the move of any group of this kind has.
+fn differences(group: &Group) -> Vec<String> {
+    let all = [
+        (
+            true,
+            "a move replaces each task, as an update does: its open connections end, and so do its files outside of volumes and binds",
+        ),
+        (
+            true,
+            "servers on the nodes see netd's tasks at other addresses, by default in 172.30.0.0/16: add those to their lists of clients",
+        ),
+        (
+            !group.stops_first,
+            "in a move without a pause, old and new tasks run side by side for some seconds: first scale a service to 0 that must never run twice",
+        ),
+        (
+            !group.volumes().is_empty(),
+            "volumes leave dockerd's directory for netd's state directory: point the host's backups there, and pause jobs that prune dockerd's containers",
+        ),
+    ];
+    let due = all
+        .into_iter()
+        .filter(|it| it.0 && group.phase == Phase::Swarm);
+    due.map(|it| it.1.to_owned()).collect()
 }
 
 fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut Remarks) {

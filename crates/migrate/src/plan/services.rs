@@ -1,5 +1,7 @@
 //! Obstacles and differences of one service.
 
+mod templates;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -12,7 +14,7 @@ use crate::journal::Member;
 use crate::objects::{MountPoint, Object, items, list, text};
 use crate::session::Options;
 use crate::spec;
-use crate::survey::Survey;
+use crate::survey::{Machine, Survey};
 
 pub(super) fn data(member: &Member, survey: &Survey) -> Vec<String> {
     let volumes = member.volumes.iter().map(|it| match &it.unnamed_at {
@@ -55,6 +57,7 @@ pub(super) fn examine(
     check.placement();
     check.nodes();
     check.volumes(taken);
+    check.identifiers();
     check.writers();
     check.ports();
     check.slots();
@@ -124,24 +127,23 @@ impl Check<'_> {
         if ports.any(|it| it["PublishMode"] == "host" && it["PublishedPort"].is_null()) {
             self.note("its automatic ports in host mode get other numbers");
         }
-        if items(&service.endpoint["Ports"])
-            .iter()
-            .any(|it| it["Protocol"] == "udp")
-        {
-            self.note("processes of the nodes with a socket connected to its UDP ports, such as log drivers, lose it until they connect again");
+        for reason in self.survey.lost_senders(service, &[]) {
+            self.remarks.object(self.options, "senders", reason);
         }
         let container = spec::container(&service.spec);
-        let mut texts = ["Hosts", "Env", "Args"]
+        let configs = self.configs(|_| true);
+        let mut texts = ["Hosts", "Env", "Command", "Args"]
             .iter()
             .flat_map(|it| items(&container[it]))
-            .map(text);
+            .map(text)
+            .chain([&*configs]);
         if texts.any(|it| {
             it.starts_with("host-gateway ")
                 || it
                     .split(|it: char| !it.is_ascii_digit() && it != '.')
-                    .any(|it| it == "172.17.0.1")
+                    .any(|it| ["172.17.0.1", "172.18.0.1"].contains(&it))
         }) {
-            self.remarks.object(self.options, "gateway", "in netd host-gateway is the node's own address, and 172.17.0.1 ends with dockerd: let the host's servers listen on the node's".to_owned());
+            self.remarks.object(self.options, "gateway", "in netd host-gateway is the node's own address, and the addresses of dockerd's bridges end with it: let the host's servers listen on the node's".to_owned());
         }
         if spec::mounts(&service.spec).any(|it| text(&it["Source"]).ends_with("/docker.sock")) {
             self.note("by Docker's socket it sees only the cluster that runs it; if it updates or deploys services, move or stop it first");
@@ -276,6 +278,16 @@ impl Check<'_> {
             if let Some(target) = &volume.link {
                 self.remarks.object(self.options, "links", format!("volume {name} is a link to {} on {node}, and its files would leave that directory for good", target.display()));
             }
+            if volume.options.get("type").is_some_and(|it| it == "tmpfs") {
+                self.note(format!("volume {name} is in memory, and starts empty"));
+            }
+            let mount =
+                spec::named_volumes(&service.spec).find(|it| names(service, it, &copy.name));
+            let stated =
+                mount.and_then(|it| it["VolumeOptions"]["DriverConfig"]["Options"].as_object());
+            if stated.is_some_and(|it| !it.is_empty() && json!(it) != json!(volume.options)) {
+                self.remarks.object(self.options, "options", format!("volume {name} on {node} lacks the options that its mount states, and netd would follow those: take them out"));
+            }
             if volume.driver != "local" {
                 self.block(format!(
                     "volume {name} has the driver {}, and netd has no plugins",
@@ -302,17 +314,6 @@ impl Check<'_> {
                 "netd has a volume {} already: see `netctl volume ls`",
                 volume.name
             ));
-        }
-        // The slot of a global task is the ID of its node.
-        let slot = spec::is_global(&service.spec).then_some(".Task.Slot");
-        if spec::named_volumes(&service.spec)
-            .chain(binds(&service.spec))
-            .any(|it| {
-                let mut ids = [".ID", ".Task.Name"].into_iter().chain(slot);
-                ids.any(|id| text(&it["Source"]).contains(id))
-            })
-        {
-            self.remarks.object(self.options, service.name(), "the name of a volume or a bind has an ID, which changes: its tasks would start with an empty one".to_owned());
         }
         let is_unresolved = |mount: &Value| {
             let mut found = self.member.volumes.iter();
@@ -376,6 +377,22 @@ impl Check<'_> {
             self.remarks.object(self.options, service.name(), "its ports are closed by its internal networks, and would be open in netd: remove them".to_owned());
         }
         for port in spec::host_ports(&service.spec) {
+            let is_rival = |(theirs, machine): &(&Object, &Machine)| {
+                let tasks = machine
+                    .facts
+                    .containers
+                    .iter()
+                    .filter(|it| it.runs() && it.service().is_some());
+                spec::allows(&service.spec, theirs)
+                    && machine.facts.servers.contains(&(port.0, port.1.to_owned()))
+                    && !tasks
+                        .flat_map(|it| items(&it.ports))
+                        .any(|it| it["PublicPort"] == port.0)
+            };
+            let nodes = list(survey.members().filter(is_rival).map(|it| &it.1.node.name));
+            if !nodes.is_empty() {
+                self.remarks.object(self.options, service.name(), format!("another server has its port {} on {nodes}, and a task of netd would take that: give it a constraint", port.0));
+            }
             if let Some(other) = survey
                 .own
                 .iter()
@@ -391,22 +408,6 @@ impl Check<'_> {
                     ),
                 );
             }
-        }
-    }
-
-    /// netd's tasks run on the same nodes, in any order.
-    fn slots(&mut self) {
-        let (survey, spec) = (self.survey, &self.service.spec);
-        let nodes = BTreeSet::from_iter(survey.tasks(&self.service.id).map(|it| &it.0.node.name));
-        let is_by_slot = |it: &Value| it.to_string().contains(".Task.Slot");
-        let has_files_of_node = binds(spec).any(|it| it["ReadOnly"] != true || is_by_slot(it))
-            || spec::named_volumes(spec).any(|it| !is_by_slot(it));
-        if nodes.len() > 1
-            && !spec::is_global(spec)
-            && has_files_of_node
-            && is_by_slot(spec::container(spec))
-        {
-            self.remarks.object(self.options, self.service.name(), "its tasks know their slots, and may change nodes without their files: make each a service with a constraint".to_owned());
         }
     }
 

@@ -7,7 +7,7 @@ use model::spec::{Capabilities, ServiceSpec};
 use model::steering::Handover;
 use serde_json::{Value, json};
 
-use super::{MOVED, constraints, gives_up, rejoin_stack, set_label};
+use super::{MOVED, constraints, gives_up, is_job, may_finish, rejoin_stack, set_label};
 use crate::objects::{items, text};
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -60,6 +60,7 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
         task["LogDriver"],
         // Deploys fill in the defaults of restarts and updates.
         gives_up(&spec),
+        may_finish(&spec) && !is_job(&spec),
         spec["Mode"]
     ]);
     normalise(&mut parts);
