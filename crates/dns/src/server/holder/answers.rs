@@ -11,8 +11,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::server::observer::{Observer, Resolved};
 
-/// Most different answers to one task in one absence of netd.
-const MAX_ANSWERS: usize = 1024;
+/// Most different answers to one task in one absence of netd: as many addresses as a service keeps.
+const MAX_ANSWERS: usize = 4096;
 const BACKLOG: usize = 64;
 
 /// A record of the file: the task, its names and their addresses. Neighbouring releases exchange it.
