@@ -5,6 +5,7 @@
 //! does not take the address back.
 
 mod offer;
+mod succession;
 
 use std::net::IpAddr;
 

@@ -208,7 +208,7 @@ impl Holder {
                 .map(|it| it.offer.and(nodes.underlay(it.name)))
                 .collect::<Option<_>>();
             let known = eligible.holders.get(address).map(|it| &it.0);
-            let last = nodes.last_holder(state.claim(), &peers, known);
+            let last = nodes.own(state.claim()).last_holder(&peers, known);
             eligible.holders.extend(last.map(|it| (*address, it)));
             let last = eligible.holders.get(address);
             state.step(spec, &mut round, peers.clone(), last).await;

@@ -252,7 +252,7 @@ impl Address {
             && !spec.is_on_all
             && spec.move_term <= self.claim.highest_term(peers)
         {
-            round.nodes.check_settings(holder, peers)?;
+            round.nodes.own(&self.claim).may_follow(holder, peers)?;
         }
         self.broken_path = round
             .paths
@@ -357,20 +357,22 @@ impl Address {
         if Instant::now() < self.probe_due {
             return Ok(());
         }
-        if self.probe.is_none() {
-            let owner = round.link(interface).await.ok();
-            self.start(
-                Probe {
-                    owner,
+        // A holder that gossip shows, such as the former one in a move, has lost the election and is about to learn that.
+        let rival = if peers.iter().any(|it| it.is_alive && it.claim.is_holder()) {
+            None
+        } else {
+            if self.probe.is_none() {
+                let probe = Probe {
+                    owner: round.link(interface).await.ok(),
                     ..Probe::default()
-                },
-                round,
-            );
-        }
-        let rival = match self.answer() {
-            None => return Ok(()),
-            Some(Err(Stance::Conflict(machine))) => Some(machine),
-            Some(_) => None,
+                };
+                self.start(probe, round);
+            }
+            match self.answer() {
+                None => return Ok(()),
+                Some(Err(Stance::Conflict(machine))) => Some(machine),
+                Some(_) => None,
+            }
         };
         self.probe_due = Instant::now() + RETRY;
         let is_stronger = round.nodes.side == Side::Stronger;

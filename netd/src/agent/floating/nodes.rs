@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use dataplane::floating::FloatingError;
 use gossip::floating::{Claim, Offer, Peer, Side, Stance};
-use model::edge::{Floating, Terms};
+use model::edge::Floating;
 use model::{NodeName, PublishMode, ServiceName, Sources};
 use swim::{Presence, Snapshot};
 use topology::{Service, Topology};
@@ -117,54 +117,18 @@ impl<'a> Nodes<'a> {
         clients.extend(offers.filter_map(|(name, it)| Some((name.clone(), it?.clients.clone()))));
     }
 
-    /// The last holder of an address with its present settings, if gossip shows them. `known` is that of the last round.
-    pub(super) fn last_holder(
-        &self,
-        own: &Claim,
-        peers: &[Peer<'_>],
-        known: Option<&NodeName>,
-    ) -> Option<(NodeName, Terms)> {
-        let highest = own.highest_term(peers);
-        let others = peers
-            .iter()
-            .map(|it| (it.is_alive, &it.claim, it.name, it.offer));
-        let all = others.chain([(true, own, self.name, self.offer)]);
-        let holders = all.clone().filter(|(is_alive, claim, ..)| {
-            claim.is_holder() && (*is_alive || claim.term == highest)
-        });
-        let (.., name, offer) = holders
-            .max_by_key(|it| (it.0, it.1.term))
-            .or_else(|| all.clone().find(|it| Some(it.2) == known))?;
-        Some((name.clone(), offer?.terms()))
+    /// This node as its peers see it.
+    pub(super) fn own(&self, claim: &Claim) -> Peer<'a> {
+        Peer {
+            name: self.name,
+            is_alive: true,
+            claim: claim.clone(),
+            offer: self.offer,
+        }
     }
 
     fn may_exist(&self, node: &NodeName) -> bool {
         self.topology.is_none() || node == self.name || self.others.contains_key(node)
-    }
-
-    /// A failover must lift no restriction, and goes to a standby with the holder's settings if there is one.
-    pub(super) fn check_settings(
-        &self,
-        (holder, terms): &(NodeName, Terms),
-        peers: &[Peer<'_>],
-    ) -> Result<(), Stance> {
-        let own = self.offer.filter(|_| holder != self.name);
-        let Some(own) = own.map(Offer::terms) else {
-            return Ok(());
-        };
-        let mut standbys = peers
-            .iter()
-            .filter(|it| it.is_alive && it.claim.stance == Stance::Standby)
-            .filter_map(|it| it.offer);
-        let remedy = if !terms.clients.covers(&own.clients) {
-            ": only `netctl address move` gives it the address"
-        } else if !own.can_replace(terms) && standbys.any(|it| it.terms().can_replace(terms)) {
-            ""
-        } else {
-            return Ok(());
-        };
-        let reason = format!("{} {holder}{remedy}", Stance::OTHER_SETTINGS);
-        Err(Stance::Unfit(reason))
     }
 
     pub(super) fn has_lost(&self) -> bool {
