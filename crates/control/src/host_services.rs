@@ -79,13 +79,10 @@ fn admit(draft: &Draft, address: IpAddr, floating: &mut FloatingAddress, service
     };
     // A node has no name before its first session.
     let is_known = |node: &&Node| !node.description.hostname.is_empty();
-    let nodes = || {
-        draft
-            .base()
-            .all::<Node>()
-            .map(AsRef::as_ref)
-            .filter(is_known)
-    };
+    let unplugged = floating.unplugged.clone();
+    let is_near = |it: &Node| has_subnet(it) || unplugged.contains(&it.id);
+    // All nodes are visited once, and only if one has changed.
+    let mut privacy = None;
     for id in draft.changed(Kind::Node) {
         let [before, now] =
             [draft.base(), draft].map(|it| it.get::<Node>(id).map(AsRef::as_ref).filter(is_known));
@@ -97,27 +94,38 @@ fn admit(draft: &Draft, address: IpAddr, floating: &mut FloatingAddress, service
         if before.is_some_and(|it| it.description == node.description) {
             continue;
         }
-        let is_near = |it: &Node| has_subnet(it) || floating.unplugged.contains(&it.id);
-        let is_routed = floating.is_on_all || !nodes().any(is_near);
-        let fits = |it: &&Node| floating.admits(it) && (is_routed || is_near(it));
-        let eligible = Vec::from_iter(nodes().filter(fits));
-        // Otherwise the address or the service has been waiting for a node.
-        let is_private = |service: &Service| {
-            !eligible.is_empty()
-                && !eligible.iter().any(|it| may_run(it, service))
-                && nodes().any(|it| may_run(it, service))
-        };
-        let exposes = fits(&node)
-            && services
-                .iter()
-                .any(|it| may_run(node, it) && is_private(it));
-        floating.withheld.extend(exposes.then_some(id));
+        if services.iter().any(|it| may_run(node, it)) && floating.admits(node) {
+            let (is_routed, private) = privacy.get_or_insert_with(|| {
+                let nodes = draft.base().all::<Node>().map(AsRef::as_ref);
+                let nodes = Vec::from_iter(nodes.filter(is_known));
+                let is_routed = floating.is_on_all || !nodes.iter().any(|it| is_near(it));
+                let fits = |it: &Node| floating.admits(it) && (is_routed || is_near(it));
+                (is_routed, private_services(services, &nodes, fits))
+            });
+            if (*is_routed || is_near(node)) && private.iter().any(|it| may_run(node, it)) {
+                floating.withheld.insert(id);
+            }
+        }
         if has_subnet(node) {
             floating.unplugged.remove(&id);
         } else if before.is_some_and(has_subnet) {
             floating.unplugged.insert(id);
         }
     }
+}
+
+/// The services that may run only on nodes that are not eligible. Neither they nor the address are waiting for a node.
+fn private_services<'a>(
+    services: &[&'a Service],
+    nodes: &[&Node],
+    is_eligible: impl Fn(&Node) -> bool,
+) -> Vec<&'a Service> {
+    let (eligible, others): (Vec<&Node>, Vec<_>) = nodes.iter().partition(|it| is_eligible(it));
+    let is_private = |service: &&Service| {
+        let runs_on = |nodes: &[&Node]| nodes.iter().any(|it| may_run(it, service));
+        !eligible.is_empty() && !runs_on(&eligible) && runs_on(&others)
+    };
+    services.iter().copied().filter(is_private).collect()
 }
 
 fn may_run(node: &Node, service: &Service) -> bool {

@@ -154,6 +154,12 @@ impl State {
         self.tables.clusters.values().next()
     }
 
+    /// The network of the routing mesh, unless it has been removed.
+    #[must_use]
+    pub fn ingress(&self) -> Option<&Arc<Network>> {
+        self.all::<Network>().find(|it| it.spec.ingress)
+    }
+
     /// Tasks of a service in the order of their slots, including ended ones.
     pub fn tasks_of(&self, service: Id) -> impl Iterator<Item = &Arc<Task>> {
         let (first, last) = (Slot::Number(0), Slot::Node(Id::new(u128::MAX)));

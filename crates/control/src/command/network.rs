@@ -37,7 +37,7 @@ pub fn create_network(draft: &mut Draft, spec: NetworkSpec) -> Result<Id, Comman
     check_encryption(draft, spec.is_encrypted())?;
     super::policy::check_network(draft, &spec)?;
     if spec.ingress
-        && let Some(network) = ingress(draft)
+        && let Some(network) = draft.ingress()
     {
         return Err(CommandError::SecondIngress {
             network: network.id,
@@ -359,10 +359,6 @@ pub fn detach(draft: &mut Draft, text: &str) -> Result<Id, CommandError> {
 }
 
 /// The ingress network.
-pub(super) fn ingress(draft: &Draft) -> Option<&Arc<Network>> {
-    draft.all::<Network>().find(|network| network.spec.ingress)
-}
-
 /// An object that uses a network. Tasks whose service was removed do not count: they are ending, and stacks are removed
 /// at once with their networks.
 fn user(draft: &Draft, network: Id) -> Option<(Kind, Id)> {

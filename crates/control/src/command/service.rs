@@ -15,7 +15,6 @@ use model::spec::{DataFile, FailureAction, ServiceSpec};
 use model::{Id, Port, Protocol, PublishMode};
 
 use super::access::copy_restrictions;
-use super::network::ingress;
 use super::{CommandError, check_releases, check_version};
 use crate::draft::Draft;
 use crate::object::{Config, Kind, Network, Secret, Service, Stored, Update, UpdateState};
@@ -320,7 +319,7 @@ fn check_networks(draft: &Draft, spec: &ServiceSpec) -> Result<(), CommandError>
             return Err(CommandError::SameNetwork { name });
         }
     }
-    if spec.endpoint.needs_ingress() && ingress(draft).is_none() {
+    if spec.endpoint.needs_ingress() && draft.ingress().is_none() {
         return Err(CommandError::NoIngress);
     }
     Ok(())

@@ -73,7 +73,7 @@ pub(super) fn reach_warnings(agent: &Handle, state: &State, specs: &[ServiceSpec
     let reports = reports(agent, state);
     let closed = specs
         .iter()
-        .filter(|it| !it.endpoint.ports.is_empty() && ingress(state).is_none());
+        .filter(|it| !it.endpoint.ports.is_empty() && state.ingress().is_none());
     let closed = closed.map(|it| {
         format!(
             "the ports of {} stay closed until there is an ingress network",
@@ -85,13 +85,6 @@ pub(super) fn reach_warnings(agent: &Handle, state: &State, specs: &[ServiceSpec
         .flat_map(|it| command::reach_warnings(state, it, &reports))
         .chain(closed)
         .collect()
-}
-
-fn ingress(state: &State) -> Option<&control::Network> {
-    state
-        .all::<control::Network>()
-        .map(AsRef::as_ref)
-        .find(|it| it.spec.ingress)
 }
 
 /// A warning for a new container with a public port, if an address may come to this node, or leave it.
@@ -228,7 +221,7 @@ fn port_notes(
     claims: &Claims,
 ) -> Vec<String> {
     let report = claims.report();
-    let mut subnets = ingress(state).into_iter().flat_map(|it| &it.subnets);
+    let mut subnets = state.ingress().into_iter().flat_map(|it| &it.subnets);
     let is_served = subnets.any(|it| it.is_ipv4() == address.is_ipv4());
     let family = (!is_served).then(|| {
         "no published port answers on it, since no ingress network has a subnet of its family"

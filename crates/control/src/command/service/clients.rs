@@ -4,7 +4,6 @@ use formats::Format;
 use model::spec::{PublishSpec, ServiceSpec};
 use model::{Family, Id};
 
-use crate::command::network::ingress;
 use crate::command::{CommandError, check_releases};
 use crate::draft::Draft;
 use crate::object::Service;
@@ -36,7 +35,7 @@ pub(super) fn check(draft: &Draft, service: Id, spec: &ServiceSpec) -> Result<()
         let what = "a list of the clients that may connect to a port (`from`)";
         check_releases(draft, SINCE, what)?;
     }
-    let subnets = ingress(draft).map(|it| it.subnets.clone());
+    let subnets = draft.ingress().map(|it| it.subnets.clone());
     let subnets = subnets.unwrap_or_default();
     for port in filtered {
         let families = || subnets.iter().copied().map(Family::of_subnet);
