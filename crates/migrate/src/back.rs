@@ -218,6 +218,16 @@ impl Migration {
             .await?;
         }
         let own = self.netd.cluster_volumes().await?;
+        // A task on another node has made it, and it would block the next move.
+        for copy in own
+            .iter()
+            .filter(|own| group.volumes().iter().any(|it| it.name == own.name))
+        {
+            if let Ok(machine) = survey.machine(copy.node.as_deref().unwrap_or_default()) {
+                self.on::<()>(&machine.node, Step::RemoveEmpty(copy.name.clone()))
+                    .await?;
+            }
+        }
         for (machine, volume) in other_copies(group, survey).filter(|it| it.1.is_device()) {
             let (name, node) = (&volume.name, &machine.node.name);
             if own.iter().any(|it| {

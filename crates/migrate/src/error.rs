@@ -36,6 +36,11 @@ pub enum Error {
     /// A move has failed, and has been undone.
     #[error("{0}\nthe swarm runs these services again")]
     Undone(Box<Self>),
+    /// A group runs in netd, but dockerd could mount volumes with the names of the moved ones.
+    #[error(
+        "{cause}\n{group} runs in netd, but dockerd may still mount its volumes: repeat this command"
+    )]
+    Unguarded { group: String, cause: Box<Self> },
     /// A command has failed between two states.
     #[error("{cause}\n{group} is half moved: run `netctl migrate move` or `back` for it")]
     Unfinished { group: String, cause: Box<Self> },
@@ -57,6 +62,10 @@ impl Error {
             path: path.to_owned(),
             cause,
         }
+    }
+
+    pub(crate) const fn undoes_move(&self) -> bool {
+        !matches!(self, Self::Unguarded { .. })
     }
 
     pub(crate) fn status(&self) -> Option<u16> {

@@ -48,7 +48,7 @@ impl Migration {
                     && !has_newcomer(&group, &survey, &journal)
                 {
                     let switched = self.switch(&mut journal, &survey, &mut group).await;
-                    if let Err(error) = &switched {
+                    if let Some(error) = switched.as_ref().err().filter(|it| it.undoes_move()) {
                         (self.report)(format!("{}: {error}", group.name()));
                         self.check_return(&self.survey().await?, &group, &[])
                             .await
@@ -189,6 +189,9 @@ impl Migration {
             (self.report)(format!("{}: runs in netd", group.name()));
             return Ok(());
         };
+        if !error.undoes_move() {
+            return Err(error);
+        }
         (self.report)(format!("{}: undoing the move: {error}", group.name()));
         self.undo(journal, group).await?;
         Err(Error::Undone(error.into()))
@@ -236,15 +239,11 @@ impl Migration {
         survey: &Survey,
         group: &mut Group,
     ) -> Result<()> {
+        let mut guarded = Ok(());
         if group.stops_first {
             self.restart(journal, survey, group).await?;
             // netd's tasks are healthy, so this is no reason to return.
-            if let Err(error) = self.add_guards(group).await {
-                (self.report)(format!(
-                    "{}: dockerd may still mount volumes of these names, so repeat this command: {error}",
-                    group.name()
-                ));
-            }
+            guarded = self.add_guards(group).await;
             self.declare_devices(other_copies(group, survey)).await?;
         } else {
             self.await_tasks(Side::Netd, group).await?;
@@ -289,7 +288,11 @@ impl Migration {
             .await?;
         }
         self.note_specs(group).await?;
-        journal.enter(&self.netd, group, Phase::Moved).await
+        journal.enter(&self.netd, group, Phase::Moved).await?;
+        guarded.map_err(|cause| Error::Unguarded {
+            group: group.name(),
+            cause: cause.into(),
+        })
     }
 
     /// The time in which a group with volumes is down.

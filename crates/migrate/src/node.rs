@@ -66,6 +66,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         Step::Untag(name) => json!(node.untag(&name).await?),
         Step::Take { from, to } => json!(node.take(&from, to).await?),
         Step::Give { name, former } => json!(node.give(&name, former).await?),
+        Step::RemoveEmpty(name) => json!(node.remove_empty(&name).await?),
         Step::Declare(spec) => json!(netd.create_volume(&spec).await.map(drop)?),
         Step::Missing(paths) => {
             let missing = move |_: &Path| {
@@ -212,6 +213,18 @@ impl Daemons<'_> {
             return Ok(());
         }
         blocking(target, move |it| files::transfer(&source.mountpoint, it)).await
+    }
+
+    async fn remove_empty(&self, name: &str) -> Result<()> {
+        let _moving = MOVING.lock().await;
+        if let Some(own) = found(self.netd.volume(name).await)?
+            && own.options.is_empty()
+            && own.used_by.is_empty()
+            && !blocking(own.mountpoint.into(), files::has_files).await?
+        {
+            self.netd.remove_volume(name).await?;
+        }
+        Ok(())
     }
 
     async fn give(&self, name: &str, former: Option<String>) -> Result<Option<PathBuf>> {

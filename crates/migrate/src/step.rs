@@ -53,6 +53,8 @@ pub(crate) enum Step {
         name: String,
         former: Option<String>,
     },
+    /// Removes a volume of netd if it is an empty directory that no container has.
+    RemoveEmpty(String),
     /// Gives netd a volume on a device.
     Declare(api::VolumeSpec),
     /// Returns those of these paths that do not exist.

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use api::NodeApi as _;
 use api::cluster::Node;
 use futures_util::future::{join_all, try_join_all};
-use ipnetwork::IpNetwork;
 use serde_json::Value;
 
 use crate::engine::Call;
@@ -129,15 +128,14 @@ impl Survey {
             .filter(move |(_, it)| it.runs() && it.service().is_some_and(|it| it == service_id))
     }
 
-    /// A sentence for each UDP port of a service to which a node's process has connected. For netd's ports that is a
-    /// connection to a task in the `ingress` subnets.
-    pub(crate) fn lost_senders(&self, service: &Object, ingress: &[IpNetwork]) -> Vec<String> {
+    /// A sentence for each UDP port of a service to which a node's process has connected.
+    pub(crate) fn lost_senders(
+        &self,
+        service: &Object,
+        is_connected: impl Fn(&Sender, &Value) -> bool,
+    ) -> Vec<String> {
         let lost = |port: &Value| {
-            let is_lost = |it: &Sender| {
-                let is_to_task = ingress.iter().any(|subnet| subnet.contains(it.peer.ip()));
-                is_to_task && port["TargetPort"] == it.peer.port()
-                    || ingress.is_empty() && it.is_local && port["PublishedPort"] == it.peer.port()
-            };
+            let is_lost = |it: &Sender| is_connected(it, port);
             let nodes = self
                 .machines
                 .iter()

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use api::NodeApi as _;
+use ipnetwork::IpNetwork;
 use model::spec::ServiceSpec;
 use model::spec::policy::{FROM, TO};
 use serde_json::Value;
@@ -15,7 +16,7 @@ use crate::objects::{Object, items, list, service_of_task, text};
 use crate::plan::{NO_JOURNAL, Remarks, groups};
 use crate::session::Migration;
 use crate::spec;
-use crate::step::Step;
+use crate::step::{Sender, Step};
 use crate::survey::{Machine, Survey, attachments};
 use crate::switch::Side;
 
@@ -200,10 +201,16 @@ impl Migration {
             .iter()
             .filter(|it| it["Ingress"] == true)
             .flat_map(|it| items(&it["IPAM"]["Config"]));
-        let ingress = Vec::from_iter(subnets.filter_map(|it| text(&it["Subnet"]).parse().ok()));
+        let ingress = subnets.filter_map(|it| text(&it["Subnet"]).parse().ok());
+        let ingress = Vec::<IpNetwork>::from_iter(ingress);
+        // netd connects a node's socket straight to a task.
+        let is_connected = |it: &Sender, port: &Value| {
+            ingress.iter().any(|subnet| subnet.contains(it.peer.ip()))
+                && port["TargetPort"] == it.peer.port()
+        };
         for own in services() {
             let name = own.name();
-            for reason in survey.lost_senders(own, &ingress) {
+            for reason in survey.lost_senders(own, is_connected) {
                 remarks.object(&self.options, "senders", reason);
             }
             if spec::is_job(&own.spec)

@@ -14,6 +14,7 @@ use crate::journal::Member;
 use crate::objects::{MountPoint, Object, items, list, text};
 use crate::session::Options;
 use crate::spec;
+use crate::step::Sender;
 use crate::survey::{Machine, Survey};
 
 pub(super) fn data(member: &Member, survey: &Survey) -> Vec<String> {
@@ -127,7 +128,9 @@ impl Check<'_> {
         if ports.any(|it| it["PublishMode"] == "host" && it["PublishedPort"].is_null()) {
             self.note("its automatic ports in host mode get other numbers");
         }
-        for reason in self.survey.lost_senders(service, &[]) {
+        let is_connected =
+            |it: &Sender, port: &Value| it.is_local && port["PublishedPort"] == it.peer.port();
+        for reason in self.survey.lost_senders(service, is_connected) {
             self.remarks.object(self.options, "senders", reason);
         }
         let container = spec::container(&service.spec);
