@@ -33,11 +33,7 @@ pub(crate) fn run(command: Command) -> Result<()> {
         }
         Command::Hold(place) => hold(&place),
         Command::HoldApi => sockets::holder::run().context("hold the sockets of the API"),
-        Command::HoldAddresses {
-            instance,
-            heirs,
-            is_routed,
-        } => agent::floating::keeper::run(&instance, heirs, is_routed),
+        Command::HoldAddresses(instance) => agent::floating::keeper::run(&instance),
         Command::Tunnel(instance) => encrypt(&instance),
         Command::Manual(directory) => {
             clap_mangen::generate_to(command_line(), directory).context("write the manual")
@@ -259,7 +255,7 @@ mod tests {
             | Command::Shutdown(_)
             | Command::Hold(_)
             | Command::HoldApi
-            | Command::HoldAddresses { .. }
+            | Command::HoldAddresses(_)
             | Command::Tunnel(_)
             | Command::Manual(_) => {
                 bail!("no check")

@@ -394,6 +394,9 @@ fn an_address_outlasts_the_end_of_netd_on_all_its_nodes() -> Result<()> {
     lab.kill("n1")?;
     lab.kill("n2")?;
     run_in(&lab, &format!("{lease}; soon lease ..."))?;
+    // Only the standby returns.
+    lab.start("n2")?;
+    wait_holders(&lab, &[address], &["n2"])?;
     lab.down()
 }
 

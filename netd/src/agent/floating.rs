@@ -31,9 +31,9 @@ use tracing::{error, warn};
 
 use self::address::Address;
 use self::hook::Hook;
-use self::keeper::Keeper;
+use self::keeper::{Keeper, Standbys};
 use self::listeners::Listeners;
-use self::nodes::{Nodes, heirs};
+use self::nodes::Nodes;
 use self::paths::Paths;
 use self::round::Round;
 use super::answer::DataplaneView;
@@ -181,7 +181,7 @@ impl Holder {
             macs: None,
         };
         let (mut all, mut eligible) = (BTreeMap::new(), self.eligible.borrow().clone());
-        let mut standbys = BTreeSet::new();
+        let mut standbys = Standbys::default();
         nodes.note_clients(&mut eligible.clients);
         eligible
             .nodes
@@ -213,7 +213,9 @@ impl Holder {
             let last = eligible.holders.get(address);
             state.step(spec, &mut round, peers.clone(), last).await;
             if state.claim().is_holder() && !spec.is_on_all {
-                standbys.extend(heirs(&peers).map(|it| it.name.clone()));
+                let earlier = self.keeper.standbys(*address);
+                let absent = earlier.filter(|it| nodes.is_absent(it)).cloned();
+                standbys.add(*address, &peers, absent.collect());
             }
             nodes.note_eligible(
                 state.claim(),
@@ -223,7 +225,7 @@ impl Holder {
             let here = round.host.leased_to(*address);
             all.extend(others.map(|others| (*address, Holders { here, others })));
         }
-        self.keeper.follow(standbys, gossip).await;
+        self.keeper.follow(&wanted.node, standbys, gossip).await;
         if wanted.addresses.is_empty() {
             (eligible, self.listeners) = Default::default();
         } else if let Some(topology) = topology {

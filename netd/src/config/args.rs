@@ -1,6 +1,5 @@
 //! The command line and the environment.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
@@ -39,13 +38,7 @@ pub(crate) enum Command {
     /// Hold the sockets of the API; standard input is a connection to netd.
     HoldApi,
     /// Prolong an instance's floating addresses after the end of standard input.
-    HoldAddresses {
-        instance: String,
-        /// The places of gossip at which a netd would take them.
-        heirs: Vec<SocketAddr>,
-        /// Whether the node has a hook.
-        is_routed: bool,
-    },
+    HoldAddresses(String),
     /// Write the manual into a directory.
     Manual(PathBuf),
 }
@@ -61,14 +54,7 @@ impl Command {
             Some(("tunnel", it)) => Self::Tunnel(operand(it, "INSTANCE")),
             Some(("hold", it)) => Self::Hold(operand(it, "PLACE")),
             Some(("hold-api", _)) => Self::HoldApi,
-            Some(("hold-addresses", it)) => {
-                let heirs = it.get_many("STANDBY").into_iter().flatten();
-                Self::HoldAddresses {
-                    instance: operand(it, "INSTANCE"),
-                    heirs: heirs.copied().collect(),
-                    is_routed: it.get_flag("routed"),
-                }
-            }
+            Some(("hold-addresses", it)) => Self::HoldAddresses(operand(it, "INSTANCE")),
             Some(("manual", it)) => Self::Manual(operand(it, "DIRECTORY")),
             Some((name, _)) => unreachable!("`command_line` has no subcommand {name}"),
         })
@@ -149,10 +135,8 @@ fn hidden_commands() -> [clap::Command; 5] {
         hidden(
             "hold-addresses",
             Arg::new("INSTANCE"),
-            "Keep floating addresses if netd ends on their standbys, too (internal; standard input is a pipe from netd)",
-        )
-        .arg(Arg::new("STANDBY").num_args(0..).value_parser(value_parser!(SocketAddr)).help("The gossip address of a standby"))
-        .arg(Arg::new("routed").long("routed").action(ArgAction::SetTrue).help("Do not ask the link for another holder")),
+            "Keep floating addresses while no standby runs netd (internal; standard input is a pipe from netd)",
+        ),
         hidden(
             "manual",
             path("DIRECTORY"),

@@ -1,17 +1,20 @@
-//! `netd hold-addresses`: the process that prolongs short leases if netd ends on the holder and on all standbys at once.
+//! `netd hold-addresses`: the process that looks after the leases of a holder whose netd has ended.
 //!
-//! Each daemon then counts on another, and clients would lose an address that the kernel still serves.
+//! An address stays for as long as no standby runs netd, since the kernel still serves it, and no longer: its backends get old.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use dataplane::floating::{Host, owner};
+use gossip::floating::{Peer, Stance};
 use model::NodeName;
+use serde::{Deserialize, Serialize};
 use swim::Cluster;
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
@@ -22,83 +25,148 @@ use super::address::LONG_LEASE;
 
 /// Time after netd's end in which a standby takes over. A short lease has at least 6 s left.
 const TAKEOVER: Duration = Duration::from_secs(4);
+/// Time for which a standby has to run before it is left an address: that of its start, and of a restart here.
+const RETURN: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The other nodes that could take the addresses of this one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Standbys {
+    /// Those that run netd.
+    alive: BTreeSet<NodeName>,
+    /// For each address, those and the lost ones.
+    of_addresses: BTreeMap<IpAddr, BTreeSet<NodeName>>,
+}
+
+impl Standbys {
+    /// Adds those of an address. The earlier ones that are `absent` now may have no claim any more.
+    pub(super) fn add(&mut self, address: IpAddr, peers: &[Peer<'_>], absent: BTreeSet<NodeName>) {
+        let mut all = absent;
+        for peer in peers {
+            if peer.claim.is_holder() || peer.claim.stance == Stance::Standby {
+                all.insert(peer.name.clone());
+                self.alive.extend(peer.is_alive.then(|| peer.name.clone()));
+            } else {
+                all.remove(peer.name);
+            }
+        }
+        self.of_addresses
+            .extend((!all.is_empty()).then_some((address, all)));
+    }
+}
+
+/// The input of the process, as JSON.
+#[derive(Serialize, Deserialize)]
+struct Orders {
+    node: NodeName,
+    standbys: Standbys,
+    /// The addresses of gossip.
+    places: BTreeMap<NodeName, SocketAddr>,
+    /// Where a cloud routes addresses, the link answers for all.
+    is_routed: bool,
+}
 
 /// The daemon's end of that process.
 pub(super) struct Keeper {
     instance: String,
     has_hook: bool,
-    heirs: BTreeSet<NodeName>,
+    standbys: Standbys,
     process: Option<Child>,
 }
 
 impl Keeper {
-    pub(super) const fn new(instance: String, has_hook: bool) -> Self {
+    pub(super) fn new(instance: String, has_hook: bool) -> Self {
         Self {
             instance,
             has_hook,
-            heirs: BTreeSet::new(),
+            standbys: Standbys::default(),
             process: None,
         }
     }
 
+    pub(super) fn standbys(&self, address: IpAddr) -> impl Iterator<Item = &NodeName> {
+        self.standbys
+            .of_addresses
+            .get(&address)
+            .into_iter()
+            .flatten()
+    }
+
     /// Keeps a process for as long as other nodes can take an address of this one.
-    pub(super) async fn follow(&mut self, heirs: BTreeSet<NodeName>, gossip: &Cluster) {
-        if heirs == self.heirs {
+    pub(super) async fn follow(&mut self, node: &NodeName, standbys: Standbys, gossip: &Cluster) {
+        if standbys == self.standbys {
             return;
         }
         self.end().await;
-        self.heirs = heirs;
-        if self.heirs.is_empty() {
+        self.standbys = standbys;
+        if self.standbys.of_addresses.is_empty() {
             return;
         }
         let members = gossip.members().await.into_iter();
-        let heirs = members.filter(|it| self.heirs.contains(&it.name));
-        let started = Command::new("/proc/self/exe")
+        let orders = Orders {
+            node: node.clone(),
+            standbys: self.standbys.clone(),
+            places: members.map(|it| (it.name, it.address)).collect(),
+            is_routed: self.has_hook,
+        };
+        if let Err(error) = self.start(&orders).await {
+            warn!(%error, "cannot start `netd hold-addresses`");
+        }
+    }
+
+    async fn start(&mut self, orders: &Orders) -> io::Result<()> {
+        let process = Command::new("/proc/self/exe")
             .arg0("netd")
             .args(["hold-addresses", &self.instance])
-            .args(self.has_hook.then_some("--routed"))
-            .args(heirs.map(|it| it.address.to_string()))
             .env_clear()
             .current_dir("/")
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
-            .spawn();
-        self.process = started
-            .inspect_err(|error| warn!(%error, "cannot start `netd hold-addresses`"))
-            .ok();
+            .spawn()?;
+        let input = self.process.insert(process).stdin.as_mut();
+        let input = input.ok_or(io::ErrorKind::BrokenPipe)?;
+        input.write_all(&serde_json::to_vec(orders)?).await
     }
 
     pub(super) async fn end(&mut self) {
-        self.heirs.clear();
+        self.standbys = Standbys::default();
         if let Some(mut process) = self.process.take() {
             drop(process.kill().await);
         }
     }
 }
 
-/// Waits for the end of standard input, which is that of netd. `heirs` are addresses of gossip. Where addresses are
-/// routed by a cloud, the link answers for all.
+/// Waits for the end of standard input, which is that of netd. Ends with the last lease, or when netd is back.
 ///
 /// # Errors
 /// When the kernel refuses.
-pub(crate) fn run(instance: &str, heirs: Vec<SocketAddr>, is_routed: bool) -> Result<()> {
-    io::copy(&mut io::stdin(), &mut io::sink()).context("wait for netd")?;
+pub(crate) fn run(instance: &str) -> Result<()> {
+    let input = io::read_to_string(io::stdin()).context("wait for netd")?;
+    let orders: Orders = serde_json::from_str(&input).context("read netd's orders")?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
     runtime.context("start the runtime")?.block_on(async {
         sleep(TAKEOVER).await;
-        let answers = JoinSet::from_iter(heirs.into_iter().map(lacks_netd))
-            .join_all()
-            .await;
-        if answers.is_empty() || answers.contains(&false) {
+        let mut host = Host::open(instance)?;
+        orders.prolong(&mut host).await?;
+        orders.hand_over(&mut host).await
+    })
+}
+
+impl Orders {
+    /// Prolongs short leases if netd has ended on all standbys, too: each daemon has counted on another.
+    async fn prolong(&self, host: &mut Host) -> Result<()> {
+        let alive = &self.standbys.alive;
+        let answers = self.ask(alive).await;
+        // Silence proves nothing: this node may be the one that is cut off.
+        if alive.is_empty() || alive.iter().any(|it| answers.get(it) != Some(&false)) {
             return Ok(());
         }
-        let mut host = Host::open(instance)?;
         host.observe().await?;
+        let is_routed = self.is_routed;
         let is_free = move |it| async move {
             (is_routed || !matches!(owner(it).await, Ok(Some(_)))).then_some(it)
         };
@@ -108,11 +176,45 @@ pub(crate) fn run(instance: &str, heirs: Vec<SocketAddr>, is_routed: bool) -> Re
         Ok(host
             .prolong(&Vec::from_iter(free.into_iter().flatten()), LONG_LEASE)
             .await?)
-    })
-}
+    }
 
-/// Silence proves nothing: this node may be the one that is cut off.
-async fn lacks_netd(gossip: SocketAddr) -> bool {
-    let answer = timeout(CONNECT_TIMEOUT, TcpStream::connect(gossip)).await;
-    matches!(answer, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
+    /// Releases each address when one of its standbys runs again. The data plane serves its clients until that has announced it.
+    async fn hand_over(&self, host: &mut Host) -> Result<()> {
+        let mut before = BTreeMap::new();
+        loop {
+            host.observe().await?;
+            let leased = host.leased();
+            let held = self.standbys.of_addresses.iter();
+            let held = Vec::from_iter(held.filter(|it| leased.contains(it.0)));
+            let nodes = held.iter().flat_map(|it| it.1).chain([&self.node]);
+            let now = self.ask(&nodes.cloned().collect()).await;
+            if held.is_empty() || now.get(&self.node) == Some(&true) {
+                return Ok(());
+            }
+            let is_back = |node| [&before, &now].iter().all(|it| it.get(node) == Some(&true));
+            for (address, _) in held.iter().filter(|it| it.1.iter().any(is_back)) {
+                host.release(**address).await?;
+            }
+            before = now;
+            sleep(RETURN).await;
+        }
+    }
+
+    /// Whether each of these nodes runs netd, if its kernel answers.
+    async fn ask(&self, nodes: &BTreeSet<NodeName>) -> BTreeMap<NodeName, bool> {
+        let ask = |(node, place): (NodeName, SocketAddr)| async move {
+            match timeout(CONNECT_TIMEOUT, TcpStream::connect(place))
+                .await
+                .ok()?
+            {
+                Ok(_) => Some((node, true)),
+                Err(it) => (it.kind() == io::ErrorKind::ConnectionRefused).then_some((node, false)),
+            }
+        };
+        let places = nodes
+            .iter()
+            .filter_map(|it| Some((it.clone(), *self.places.get(it)?)));
+        let answers = JoinSet::from_iter(places.map(ask)).join_all().await;
+        answers.into_iter().flatten().collect()
+    }
 }

@@ -131,6 +131,12 @@ impl<'a> Nodes<'a> {
         self.topology.is_none() || node == self.name || self.others.contains_key(node)
     }
 
+    pub(super) fn is_absent(&self, node: &NodeName) -> bool {
+        self.others
+            .get(node)
+            .is_some_and(|it| it.0 != Presence::Alive)
+    }
+
     pub(super) fn has_lost(&self) -> bool {
         self.others
             .values()
