@@ -112,12 +112,13 @@ impl Translator {
         let has_other_ports = self.policy.note_ports(new, &changes.services, &self.node);
         if has_other_clients
             || has_other_ports
+            || old.nodes != new.nodes && self.policy.names_nodes()
             || has_other_tasks
             || !has_same_networks
             || self.policy.input != *policies
         {
             self.policy.input.clone_from(policies);
-            self.policy.set_rules(new, &mut self.desired);
+            self.policy.set_rules(new, &self.node, &mut self.desired);
         }
         Some(self.desired.clone())
     }

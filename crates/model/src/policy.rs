@@ -8,12 +8,18 @@ use std::str::FromStr;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
-use crate::{BadSources, NetworkName, Protocol, Sources};
+use crate::{BadSources, NetworkName, NodeName, Protocol, Sources};
 
 /// Prefix of the identity of a container without a service.
 pub const CONTAINER: &str = "container:";
 /// Prefix of a name that is not relative to a stack.
 const SERVICE: &str = "service:";
+
+/// The identity of a node that the list of a port in host mode has. Other nodes have none.
+#[must_use]
+pub fn node_identity(node: &NodeName) -> String {
+    format!("#node:{node}")
+}
 
 /// The whole policy of a task. Nodes store it as JSON, so later releases only add fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use api::{Denial, DropCount, DropSample, NodeAudit};
 use dataplane::{Identity, NetId};
 use model::NodeName;
+use model::policy::node_identity;
 
 use super::names::{Names, protocol};
 use super::refusal::Refusal;
@@ -35,7 +36,9 @@ pub(crate) async fn denials(agent: &Handle) -> Result<Vec<Denial>, Refusal> {
     let topology = agent.state.borrow().topology.clone();
     let endpoints = topology.iter().flat_map(|it| &it.endpoints);
     let names = endpoints.map(|(_, it)| it.identity.to_string());
-    let names: BTreeMap<_, _> = names.map(|it| (Identity::of(&it), it)).collect();
+    let nodes = topology.iter().flat_map(|it| it.nodes.keys());
+    let nodes = nodes.map(|it| (Identity::of(&node_identity(it)), NODE.to_owned()));
+    let names = BTreeMap::from_iter(names.map(|it| (Identity::of(&it), it)).chain(nodes));
     let ingress = topology
         .as_ref()
         .and_then(|it| Some(NetId(it.ingress.as_ref()?.vni.get())));

@@ -19,7 +19,7 @@ const PRELUDE: &str = r#"
     worker() { DOCKER_HOST=unix://$WORKER docker "$@"; }
     task() {
         name=$1; shift
-        case $name in shop_db | shop_near) on=worker ;; *) on=docker ;; esac
+        case $name in shop_db | shop_near | listed) on=worker ;; *) on=docker ;; esac
         $on exec $($on ps -q -f name=$name) "$@"
     }
     gets() { task $1 timeout 10 wget -qO- http://$2:8080 | grep -q 'from an image'; }
@@ -116,6 +116,13 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         # The old task answers the new port too, so the one with this address may not run yet.
         guarded() { fails 'Connection refused' from_node $ingress:81 && shows '#node +shop_db +81/tcp +refused' netctl policy denials; }
         soon guarded
+
+        netctl service create --name listed --constraint node.hostname==n2 --stop-signal KILL --publish published=8096,target=8080,mode=host --image web:1
+        straight() { from_node $(task listed ip -4 -o address | grep -o "inet ${ingress%.*}\.[0-9]*" | cut -c 6-):8080; }
+        netctl service update --publish-add published=8096,target=8080,from=203.0.113.0/24 listed
+        soon fails 'Connection refused' straight
+        netctl service update --publish-add published=8096,target=8080,from=$(docker node inspect -f '{{.Status.Addr}}' n1) listed
+        soon straight; netctl service rm listed
 
         netctl network create late; netctl service create -d --name shown --replicas 0 --network late --publish 8097:80 --publish 8098:81 --image web:1
         shows 'of shown does not cover its published port to 80, 81' netctl network update --allow-from-add none late; netctl service rm shown

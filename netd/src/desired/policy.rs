@@ -9,7 +9,7 @@ use dataplane::policy::{Enforcement, Identities, Peer, Policy, Rule};
 use dataplane::{Desired, NetId};
 use model::persistent::{OrdMap, Persistent as _, changes};
 use model::policy::{self, Destination, TaskPolicy};
-use model::{NetworkName, NodeName, ServiceName};
+use model::{NetworkName, NodeName, PublishMode, ServiceName, Sources};
 use topology::Topology;
 
 /// The addresses that tasks have got for DNS names, by identity and name, with the time in milliseconds since 1970.
@@ -35,11 +35,13 @@ pub(super) struct PolicyIndex {
     published: OrdMap<ServiceName, Targets>,
 }
 
-/// A service's backends on this node, and the protocols and targets of its published ports.
+/// A service's backends on this node, and the targets of its published ports.
 #[derive(Clone, Debug, PartialEq)]
 struct Targets {
-    tasks: BTreeSet<PathBuf>,
-    ports: BTreeSet<(u8, u16)>,
+    /// With their identities.
+    tasks: BTreeMap<PathBuf, Arc<str>>,
+    /// Protocols and numbers, by the addresses of the other nodes that may connect.
+    ports: BTreeMap<Sources, BTreeSet<(u8, u16)>>,
 }
 
 impl Targets {
@@ -48,14 +50,12 @@ impl Targets {
             .services
             .get(service)
             .filter(|it| !it.published.is_empty())?;
-        let tasks = service
-            .endpoints
-            .iter()
-            .filter_map(|it| Some(&topology.endpoints.get(&it.endpoint)?.task));
-        let tasks = BTreeSet::from_iter(
-            tasks
-                .filter(|it| it.node == *node)
-                .map(|it| it.namespace.clone()),
+        let endpoints = service.endpoints.iter();
+        let tasks = BTreeMap::from_iter(
+            endpoints
+                .filter_map(|it| topology.endpoints.get(&it.endpoint))
+                .filter(|it| it.task.node == *node)
+                .map(|it| (it.task.namespace.clone(), it.identity.clone())),
         );
         let frontends = service
             .frontends
@@ -63,22 +63,31 @@ impl Targets {
             .filter(|it| matches!(it.kind, topology::FrontendKind::Published(_)));
         // A task of the previous release may have another target.
         let own = frontends.flat_map(|frontend| {
-            frontend
-                .backends
-                .iter()
-                .filter_map(|id| Some((frontend.port?.1, topology.backends.get(id)?.port?)))
+            frontend.backends.iter().filter_map(|id| {
+                let target = topology.backends.get(id)?.port?;
+                Some((&frontend.scope, frontend.port?.1, target))
+            })
         });
         let stated = service
             .published
             .iter()
-            .map(|it| (it.mapping.protocol, it.mapping.target));
-        let ports = stated
-            .chain(own)
-            .map(|(protocol, port)| (protocol.number(), port.get()));
-        (!tasks.is_empty()).then(|| Self {
-            tasks,
-            ports: ports.collect(),
-        })
+            .map(|it| (&it.scope, it.mapping.protocol, it.mapping.target));
+        let mut ports = BTreeMap::<_, BTreeSet<_>>::new();
+        for (scope, protocol, target) in stated.chain(own) {
+            // A node's processes may always connect to a port that the node has itself.
+            let nodes = match scope.mode {
+                PublishMode::Ingress => Sources::default(),
+                PublishMode::Host => scope.from.clone(),
+            };
+            let targets = ports.entry(nodes).or_default();
+            targets.insert((protocol.number(), target.get()));
+        }
+        (!tasks.is_empty()).then_some(Self { tasks, ports })
+    }
+
+    /// Whether a port is closed to some nodes, so that its tasks need a guard even without a policy.
+    fn has_list(&self) -> bool {
+        self.ports.keys().any(|it| !it.is_empty())
     }
 }
 
@@ -124,19 +133,27 @@ impl PolicyIndex {
         for name in services {
             let (old, new) = (self.published.get(name), Targets::of(topology, name, node));
             if old != new.as_ref() {
-                is_outdated |= old
-                    .into_iter()
-                    .chain(&new)
-                    .flat_map(|it| &it.tasks)
-                    .any(|it| self.input.tasks.contains_key(it));
+                is_outdated |= old.into_iter().chain(&new).any(|it| {
+                    it.has_list() || it.tasks.keys().any(|it| self.input.tasks.contains_key(it))
+                });
                 self.published.set(name.clone(), new);
             }
         }
         is_outdated
     }
 
+    /// Whether the rules depend on the addresses of nodes.
+    pub(super) fn names_nodes(&self) -> bool {
+        self.published.values().any(Targets::has_list)
+    }
+
     /// Sets the policy of all tasks of this node, and the identities that it needs.
-    pub(super) fn set_rules(&mut self, topology: &Topology, desired: &mut Desired) {
+    pub(super) fn set_rules(
+        &mut self,
+        topology: &Topology,
+        node: &NodeName,
+        desired: &mut Desired,
+    ) {
         let networks = self.input.tasks.values().flat_map(|it| it.from.keys());
         let guarded = BTreeSet::from_iter(networks.filter_map(|it| net(topology, it)));
         for net in self
@@ -161,52 +178,72 @@ impl PolicyIndex {
         self.ingress = desired.ingress;
         if let Some(net) = self.ingress {
             self.guard_ingress(net, desired);
+            self.open_ports(net, topology, node, desired);
         }
     }
 
-    /// Lets nodes reach only the published ports of guarded tasks. A confined task needs its identity for replies to them.
+    /// Marks the tasks whose published ports alone are open to nodes. A confined task needs its identity for replies to them.
     fn guard_ingress(&self, net: NetId, desired: &mut Desired) {
-        for (namespace, policy) in self.input.tasks.iter() {
-            let Some(gateway) = desired
-                .gateways
-                .get(namespace)
-                .filter(|it| !it.ingress.is_empty())
-            else {
+        let with_policy = self.input.tasks.iter().map(|(namespace, it)| {
+            let guard = it.guards_ingress().then(|| enforcement(it));
+            (namespace, Arc::from(&*it.identity), guard)
+        });
+        let with_list = self.published.values().filter(|it| it.has_list());
+        let with_list = with_list
+            .flat_map(|it| &it.tasks)
+            .map(|(namespace, it)| (namespace, it.clone(), Some(Enforcement::Enforce)));
+        for (namespace, identity, guard) in with_policy.chain(with_list) {
+            let gateway = desired.gateways.get(namespace);
+            let Some(gateway) = gateway.filter(|it| !it.ingress.is_empty()) else {
                 continue;
             };
-            desired.identities.extend(
-                gateway
-                    .ingress
-                    .iter()
-                    .map(|it| ((net, *it), Arc::<str>::from(&*policy.identity))),
-            );
-            if policy.guards_ingress() {
-                desired
-                    .policy
-                    .ingress
-                    .insert(namespace.clone(), enforcement(policy));
-            }
+            let addresses = gateway.ingress.iter();
+            desired
+                .identities
+                .extend(addresses.map(|it| ((net, *it), identity.clone())));
+            desired
+                .policy
+                .ingress
+                .extend(guard.map(|it| (namespace.clone(), it)));
         }
+    }
+
+    /// Adds the rules for those ports. A node gets an identity only if a list has it.
+    fn open_ports(&self, net: NetId, topology: &Topology, this: &NodeName, desired: &mut Desired) {
         for Targets { tasks, ports } in self.published.values() {
             let guarded = tasks
                 .iter()
-                .filter(|it| desired.policy.ingress.contains_key(*it));
-            for identity in
-                BTreeSet::from_iter(guarded.map(|it| self.input.tasks[it].identity.as_str()))
-            {
+                .filter(|it| desired.policy.ingress.contains_key(it.0));
+            let guarded = BTreeSet::from_iter(guarded.map(|(namespace, own)| {
+                let policy = self.input.tasks.get(namespace);
+                policy.map_or(&**own, |it| &it.identity)
+            }));
+            for (list, ports) in ports.iter().filter(|_| !guarded.is_empty()) {
+                let mut peers = Vec::from_iter(list.is_empty().then_some(Peer::Any(net)));
+                for prefix in list.iter() {
+                    let others = topology.nodes.iter().filter(|it| it.0 != this);
+                    for (name, node) in others.filter(|it| prefix.contains(it.1.address)) {
+                        let identity = Arc::<str>::from(policy::node_identity(name));
+                        let addresses = node.ingress.iter();
+                        desired
+                            .identities
+                            .extend(addresses.map(|it| ((net, *it), identity.clone())));
+                        peers.push(Peer::Client(net, identity));
+                    }
+                }
                 let ports = Vec::from_iter(ports);
                 let ranges = ports.chunk_by(|one, next| one.0 == next.0 && next.1 - one.1 == 1);
-                let rules = ranges.map(|it| Rule {
-                    peer: Peer::Any(net),
-                    ports: Some((it[0].0, it[0].1..=it[it.len() - 1].1)),
-                    text: "of its published port".into(),
-                });
-                desired
-                    .policy
-                    .rules
-                    .entry(identity.into())
-                    .or_default()
-                    .extend(rules);
+                let rules = Vec::from_iter(ranges.flat_map(|range| {
+                    peers.iter().map(|peer| Rule {
+                        peer: peer.clone(),
+                        ports: Some((range[0].0, range[0].1..=range[range.len() - 1].1)),
+                        text: "of its published port".into(),
+                    })
+                }));
+                for identity in &guarded {
+                    let own = desired.policy.rules.entry((*identity).into());
+                    own.or_default().extend(rules.iter().cloned());
+                }
             }
         }
     }

@@ -60,8 +60,14 @@ impl StatedPorts {
                 .any(|it| (Some(it.port), it.target, it.protocol, it.mode) == key(&port));
             let automatic = (None, port.target, port.protocol, port.mode);
             let position = |wanted| all.iter().position(|it| key(it) == wanted);
-            let known =
-                position(key(&port)).or(position(automatic).filter(|_| restricts && is_allocated));
+            let in_other_mode = all.iter().position(|it| {
+                let is_same =
+                    (it.port, it.target, it.protocol) == (port.port, port.target, port.protocol);
+                is_same && it.port.is_some() && restricts && !self.text.contains("mode=")
+            });
+            let known = position(key(&port))
+                .or(position(automatic).filter(|_| restricts && is_allocated))
+                .or(in_other_mode);
             match known.map(|it| &mut all[it]) {
                 Some(known) if self.text.contains('=') => {
                     *known = Publish {
