@@ -24,6 +24,7 @@ use formats::Format;
 use model::Id;
 use model::spec::{Labels, ServiceSpec};
 
+use super::access::Access;
 use super::{CommandError, obstacles, remove_network, volume_warnings};
 use crate::draft::Draft;
 use crate::encoded;
@@ -257,9 +258,11 @@ pub fn note_other_client(draft: &mut Draft, before: &State) {
             continue;
         };
         let name = service.spec.name.to_string();
-        let is_same = old
-            .zip(new)
-            .is_some_and(|(old, new)| service::runs_same(&old.spec, &new.spec));
+        let is_same = old.zip(new).is_some_and(|(old, new)| {
+            // Otherwise a rollback would keep a restriction off that both of its releases have.
+            let losses = Access::of(before, &old.spec).losses(&Access::of(draft, &new.spec));
+            service::runs_same(&old.spec, &new.spec) && losses.iter().all(|it| it.is_partial)
+        });
         let (id, is_noted) = (history.id, history.changed_by_others.contains(&name));
         let (is_settled, same) = (!history.is_deploying, old.zip(new).filter(|_| is_same));
         let same = same.map(|(old, new)| (old.spec.clone(), new.spec.clone()));

@@ -41,6 +41,23 @@ fn a_rollback_does_not_skip_the_release_of_another_client() {
 }
 
 #[test]
+fn a_rollback_does_not_keep_off_a_restriction_that_another_client_has_lifted() {
+    let (mut world, from) = (newest(), model::spec::policy::FROM);
+    for mut release in ["a", "b"].map(shop) {
+        let labels = &mut release.services[0].labels;
+        labels.insert(from.to_owned(), "none".to_owned());
+        deploy(&mut world, &release);
+    }
+    change_web(&mut world, |it| drop(it.labels.remove(from)));
+    let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
+    assert!(text.starts_with("another client has changed web"), "{text}");
+    world
+        .ask(|it| roll_back_stack(it, SHOP, RollbackScope::Any))
+        .unwrap();
+    assert_eq!(web(&world).spec.any_label(from), Some("none"));
+}
+
+#[test]
 fn a_renamed_writer_needs_a_prune() {
     let named = |name| Revision {
         services: vec![ServiceSpec {
