@@ -222,7 +222,7 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
             found.add(survey, node, name, Some(path.to_owned()));
         }
     }
-    let is_on_host = survey.networks_of(service).any(|it| it["Name"] == "host");
+    let is_on_host = survey.is_on_host(service);
     let has_host_ports = items(&service.endpoint["Ports"])
         .iter()
         .any(|it| it["PublishMode"] == "host");

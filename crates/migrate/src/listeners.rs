@@ -21,7 +21,12 @@ impl Migration {
                 .iter()
                 .filter(|it| service_of_task(&it.task) == Some(name));
             let common = own.map(|it| it.ports.clone()).reduce(|all, it| &all & &it);
-            member.listeners = common.filter(|_| member.running > 0).unwrap_or_default();
+            // The sockets of the network `host` are those of all processes of the node.
+            let is_on_host = survey
+                .service(&member.id)
+                .is_some_and(|it| survey.is_on_host(it));
+            let is_known = member.running > 0 && !is_on_host;
+            member.listeners = common.filter(|_| is_known).unwrap_or_default();
         }
         Ok(())
     }

@@ -153,6 +153,10 @@ impl Survey {
             .collect()
     }
 
+    pub(crate) fn is_on_host(&self, service: &Object) -> bool {
+        self.networks_of(service).any(|it| it["Name"] == "host")
+    }
+
     pub(crate) fn networks_of(&self, service: &Object) -> impl Iterator<Item = &Value> {
         attachments(&service.spec)
             .iter()

@@ -254,6 +254,7 @@ refuses 'Read-only' netctl exec both.1 sh -c 'echo >>/etc/hosts'
 docker volume create both >&2
 migrate back both >&2
 prints '' swarm ps -q -f name=both
+prints '' docker volume ls -q -f name=both
 swarm service rm both >/dev/null
 
 # A task with data keeps its room, and its volume outlives a prune.
@@ -267,7 +268,11 @@ create rival --reserve-memory "$most" --constraint node.hostname==n1 --stop-sign
 runs rival 1
 refuses 'netd has no room for the reservations of store on n1' migrate move large
 netctl service rm rival >&2
-eventually migrate move large
+# dockerd cannot make a guard in place of a file.
+touch swarm/n2/volumes/store
+eventually refuses 'large runs in netd, but dockerd may still mount' migrate move large
+rm swarm/n2/volumes/store
+prints '*has moved before*' migrate move large
 netctl service rm store >&2
 eventually prints '' docker ps -aq -f name=store
 DOCKER_API_VERSION=1.41 docker volume prune -f >&2
@@ -276,12 +281,15 @@ in_swarm n1 store ls /data/file >&2
 swarm service rm store app >/dev/null
 
 # A return would cut off a sender of the node.
-start logs --constraint node.hostname==n1 --publish published=12201,target=80,protocol=udp,mode=host web:1
-eventually in_swarm n1 logs true
+# A task on the network `host` sees the sockets of dockerd's proxies, and need not have those.
+start logs --label com.docker.stack.namespace=logs --constraint node.hostname==n1 --publish published=12201,target=80,protocol=udp,mode=host \
+    --publish published=12202,target=8080,mode=host web:1
+start exporter --label com.docker.stack.namespace=logs --constraint node.hostname==n1 --network host web:1 sleep 999
+for name in logs exporter; do eventually in_swarm n1 $name true; done
 eventually migrate move logs
 refuses 'processes of n1*12201/udp' sending migrate back logs
 migrate back logs >&2
-swarm service rm logs >/dev/null
+swarm service rm logs exporter >/dev/null
 
 # A host port ties a task to its node only for the switch.
 swarm network create -d overlay --attachable --subnet 10.77.0.0/24 --gateway 10.77.0.254 near >/dev/null
