@@ -19,6 +19,8 @@ pub struct Site {
     pub is_forced: bool,
     /// The stack's services by their names. Those that are deployed keep the meaning that they have.
     pub services: BTreeMap<String, ServiceSpec>,
+    /// The names of the cluster's internal networks.
+    pub internal_networks: BTreeSet<String>,
     /// The names of the cluster's volumes; needed only if [`crate::Project::has_written_binds`].
     pub volumes: BTreeSet<String>,
     /// Those of them that no service names.

@@ -46,7 +46,7 @@ pub(crate) use keys::revoke_keys;
 pub use keys::{adopt_keys, advance_keys, rotate_keys};
 pub use network::{
     ContainerAttachment, attach, attach_container, create_network, detach, encrypt_network,
-    remove_network, renumber_network,
+    order_networks, remove_network, renumber_network,
 };
 pub use node::{
     Removal, add_node, register_manager, remove_node, remove_other_managers, reset_other_nodes,

@@ -41,7 +41,7 @@ impl Lowering<'_> {
             .filter(|it| source.starts_with(it))
             .min_by_key(|it| it.as_os_str().len());
         let keeps_nodes = !is_pinned(task) && self.keeps_nodes(service, mode, source);
-        let is_bound = keeps_nodes && !mount.read_only
+        let is_bound = keeps_nodes
             || self.deployed_binds().any(|(_, it)| {
                 let path = Path::new(it.source.as_deref().unwrap_or_default());
                 path == source || !it.read_only && related.iter().any(|it| it == path)

@@ -186,7 +186,20 @@ impl Lowering<'_> {
             self.reader.warn(&name.at, text);
         }
         let mut stated: Vec<_> = service["networks"].entries().collect();
-        stated.sort_by_key(|(_, it)| Reverse(it["priority"].integer().unwrap_or_default()));
+        // This is the order of the search of names. It stays as it is deployed, and is otherwise that of dockerd.
+        let deployed = self.site.services.get(&self.service_name(key));
+        let joined = deployed.map_or(&[][..], |it| &it.task.networks);
+        stated.sort_by_cached_key(|(key, it)| {
+            let network = &self.root["networks"][key];
+            let name = network_name(network);
+            let place = joined.iter().position(|it| it.network == name);
+            (
+                Reverse(it["priority"].integer().unwrap_or_default()),
+                place.unwrap_or(usize::MAX),
+                network["internal"].is_true() || self.site.internal_networks.contains(&name),
+                name,
+            )
+        });
         let mut uses = Vec::new();
         for (network, node) in &stated {
             let mut used = bare(&network_name(&self.root["networks"][network]));

@@ -180,6 +180,33 @@ fn a_reader_keeps_the_volume_of_a_directory_that_has_lost_its_writer() {
 }
 
 #[test]
+fn a_service_on_all_nodes_keeps_the_read_only_bind_that_it_has_there() {
+    let text = service("volumes: ['./pub:/pub:ro'], deploy: {mode: global}") + "#> pub/page\n1\n";
+    let mut deployed = lower(&text, &site(true, Some(DataDirectories::Node))).unwrap();
+    deployed.task.placement.constraints.clear();
+    deployed.labels.remove(api::DATA_DIRS_LABEL);
+    let mut site = site(false, None);
+    site.services
+        .insert(deployed.name.clone(), deployed.clone());
+    assert_eq!(place(&lower(&text, &site).unwrap()), place(&deployed));
+}
+
+#[test]
+fn networks_are_searched_as_by_dockerd_or_as_they_are_deployed() {
+    let text = service("networks: [a, b, c, d]")
+        + "networks: {a: {internal: true, name: a}, b: {external: true}, c: {name: z}, d: {name: m}}\n";
+    let order =
+        |it: &ServiceSpec| String::from_iter(it.task.networks.iter().map(|it| &*it.network));
+    let mut site = site(false, None);
+    site.internal_networks.insert("b".to_owned());
+    let mut first = lower(&text, &site).unwrap();
+    assert_eq!(order(&first), "mzab");
+    first.task.networks.reverse();
+    site.services.insert(first.name.clone(), first);
+    assert_eq!(order(&lower(&text, &site).unwrap()), "bazm");
+}
+
+#[test]
 fn a_reader_with_a_copy_gets_the_directory_once_another_service_writes_that() {
     let (reader, files) = (service("volumes: ['./data:/data:ro']"), "#> data/page\n1\n");
     let mut site = site(true, None);

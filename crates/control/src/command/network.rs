@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
-use model::spec::{NetworkSpec, NetworkUse, Process, SubnetSpec, TaskSpec};
+use model::spec::{NetworkSpec, NetworkUse, Process, ServiceSpec, SubnetSpec, TaskSpec};
 use model::{Alias, Family, Id};
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ use crate::hosts;
 use crate::object::{
     Kind, Meta, Network, Node, NodeContainers, Service, Slot, Task, TaskState, TaskStatus,
 };
-use crate::state::{FindError, Refusal};
+use crate::state::{FindError, Refusal, State};
 
 /// Creates a network and returns its identifier.
 ///
@@ -359,6 +359,21 @@ pub fn detach(draft: &mut Draft, text: &str) -> Result<Id, CommandError> {
 }
 
 /// The ingress network.
+/// Orders the networks of a spec of a Docker client, which sends them in any order, for the search of names. Those that the service
+/// has keep their places. Others follow in dockerd's order: by name, with internal ones last.
+pub fn order_networks(state: &State, spec: &mut ServiceSpec) {
+    let now = state.named::<Service>(spec.name.as_str());
+    let joined = now.map_or(&[][..], |it| &it.spec.task.networks);
+    spec.task.networks.sort_by_cached_key(|used| {
+        let place = joined.iter().position(|it| it.network == used.network);
+        let network = state.get::<Network>(used.network).map(|it| &it.spec);
+        (
+            place.unwrap_or(usize::MAX),
+            network.map(|it| (it.internal, it.name.to_string())),
+        )
+    });
+}
+
 /// An object that uses a network. Tasks whose service was removed do not count: they are ending, and stacks are removed
 /// at once with their networks.
 fn user(draft: &Draft, network: Id) -> Option<(Kind, Id)> {

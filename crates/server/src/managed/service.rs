@@ -42,6 +42,9 @@ pub(super) fn accept(
     wanted: &ServiceSpec,
 ) -> Result<model::spec::ServiceSpec, Refusal> {
     let mut spec = spec::service(state, wanted)?;
+    if wanted.docker.is_some() {
+        command::order_networks(state, &mut spec);
+    }
     own_ports::check(agent, state, &spec)?;
     if let Some(container) = &spec.task.process.container {
         runtime::check_log_patterns(&container.log)

@@ -249,7 +249,12 @@ async fn site(
     before: &Snapshot,
 ) -> Result<Site, Failure> {
     let nodes = client.nodes().await?;
+    let networks = client.networks().await?.into_iter();
     let mut site = Site {
+        internal_networks: networks
+            .filter(|it| it.internal)
+            .map(|it| it.name)
+            .collect(),
         is_only_node: nodes.len() == 1 && client.is_local(),
         data_directories: wanted.data_dirs.map(|it| match it {
             DataDirs::Node => DataDirectories::Node,

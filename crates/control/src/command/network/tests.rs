@@ -36,6 +36,28 @@ fn on(service: &Service, network: Id) -> Service {
 }
 
 #[test]
+fn networks_of_a_docker_client_keep_their_places_or_get_those_of_dockerd() {
+    let mut world = World::default();
+    let [a, m, z] = [("a", true), ("m", false), ("z", false)].map(|(name, internal)| {
+        let spec = NetworkSpec {
+            internal,
+            ..network(name)
+        };
+        world.ask(|draft| create_network(draft, spec)).unwrap()
+    });
+    let order = |world: &World, stated: [Id; 3]| {
+        let mut spec = service(9, "web", 1).spec;
+        let uses = stated.map(|it| on(&service(9, "web", 1), it).spec.task.networks);
+        spec.task.networks = uses.concat();
+        order_networks(&world.state, &mut spec);
+        Vec::from_iter(spec.task.networks.iter().map(|it| it.network))
+    };
+    assert_eq!(order(&world, [a, z, m]), [m, z, a]);
+    world.put(on(&service(9, "web", 1), z));
+    assert_eq!(order(&world, [a, m, z]), [z, m, a]);
+}
+
+#[test]
 fn a_network_has_a_name_of_its_own() {
     let mut world = World::default();
     let id = world.ask(|draft| create_network(draft, network("backend")));
