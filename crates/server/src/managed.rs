@@ -95,9 +95,7 @@ pub(crate) async fn remove(
             .is_ok_and(|it| !it.is_present())
         && let Some(loss) = node::removal_warnings(agent, &before, name).pop()
     {
-        return Err(Refusal::Busy(format!(
-            "{loss}: change those, or use --force"
-        )));
+        return Err(Refusal::Busy(format!("{loss}, or use --force")));
     }
     let removing = manager.command(|draft| match resource {
         Resource::Node => take::<control::Node>(draft, name, |draft, id| {

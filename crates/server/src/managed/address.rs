@@ -106,9 +106,7 @@ pub(super) fn check_leave(agent: &Handle) -> Result<(), Refusal> {
     let own = agent.state.borrow().node.to_string();
     let loss = losses_without(agent, &own).pop();
     loss.map_or(Ok(()), |it| {
-        Err(Refusal::Busy(format!(
-            "{it}: make another node eligible, or use --force"
-        )))
+        Err(Refusal::Busy(format!("{it}, or use --force")))
     })
 }
 
@@ -137,7 +135,7 @@ pub(super) fn losses_without(agent: &Handle, node: &str) -> Vec<String> {
                 && runs_elsewhere(name) == Some(true)
             {
                 losses.push(format!(
-                    "address {address} loses {name}, whose constraints exclude all its other nodes"
+                    "address {address} loses {name}, whose constraints exclude all its other nodes: change those"
                 ));
             }
         }
@@ -145,10 +143,26 @@ pub(super) fn losses_without(agent: &Handle, node: &str) -> Vec<String> {
             && claims.alive.len() > 1
             && claims.alive.iter().all(|it| it.1.stance != Stance::Standby)
         {
-            losses.push(format!("no other node can hold address {address}"));
+            losses.push(format!(
+                "no other node can hold address {address}: make one eligible"
+            ));
+        }
+        let may_hold = claims.lost_holders().any(|it| it == node)
+            || claims.stranger().is_some() && claims.alive.iter().all(|it| it.0 != node);
+        if may_hold && claims.holders().next().is_none() {
+            losses.push(format!("{node} may still answer for address {address}, with its present ports and restrictions: power it off or run `netd cleanup` there, so that another node takes that"));
         }
     }
     losses
+}
+
+/// The machines that answer for addresses in place of a live node, as a removed holder may. No command reaches those.
+pub(super) fn strangers(agent: &Handle) -> impl Iterator<Item = String> {
+    let addresses = agent.containers.assigned().get().edge().addresses;
+    addresses.into_keys().filter_map(|address| {
+        let claims = Claims::of(agent, address);
+        Some(format!("{} at {address}", claims.stranger()?))
+    })
 }
 
 pub(crate) async fn create(
@@ -337,10 +351,7 @@ async fn hand_over(
     let manager = agent.manager()?;
     let before = Claims::of(agent, address);
     let state = manager.latest().await?;
-    if let Some(owner) = before
-        .conflict()
-        .filter(|_| before.holders().next().is_none())
-    {
+    if let Some(owner) = before.stranger() {
         let remedy = match &before.last_holders[..] {
             [] => String::new(),
             nodes => format!(
@@ -439,6 +450,7 @@ fn resets(state: &State) -> Option<String> {
 
 pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<Accepted, Refusal> {
     let (manager, address) = (agent.manager()?, read(name)?);
+    let stranger = Claims::of(agent, address).stranger().map(str::to_owned);
     withdraw(agent, address).await?;
     let (id, unconfirmed) = (address.to_string(), Claims::of(agent, address).last_holders);
     let silent = Vec::from_iter(
@@ -446,7 +458,8 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<Accepted, Ref
             .state()
             .all::<Node>()
             .filter(|it| it.is_silent() || unconfirmed.contains(&it.description.hostname))
-            .map(|it| it.description.hostname.clone()),
+            .map(|it| it.description.hostname.clone())
+            .chain(stranger),
     )
     .join(", ");
     let warnings = Vec::from_iter((!silent.is_empty()).then(|| {

@@ -86,7 +86,7 @@ where
 pub(super) async fn unreached(agent: &ThisNode, state: &State) -> Option<String> {
     let nodes = silent_nodes(agent, state).await;
     (!nodes.is_empty()).then(|| {
-        format!("nodes that do not answer may keep the earlier ports and restrictions: {nodes}; if this takes access away from tasks there, the other nodes stop using these within about 10 s, even for allowed clients")
+        format!("nodes that do not answer may keep the earlier ports and restrictions: {nodes}; if this takes access away from tasks there, the other nodes take these out of their services within about 10 s, even for allowed clients; containers and the addresses of tasks stay reachable")
     })
 }
 
@@ -108,7 +108,8 @@ pub(super) async fn silent_nodes(agent: &ThisNode, state: &State) -> String {
             .then_some(name)
         });
     }
-    Vec::from_iter(asked.join_all().await.into_iter().flatten()).join(", ")
+    let silent = asked.join_all().await.into_iter().flatten();
+    Vec::from_iter(silent.chain(super::address::strangers(agent))).join(", ")
 }
 
 /// The API of a node. That of this node needs no leader.

@@ -97,3 +97,29 @@ fn a_majority_without_tasks_leaves_an_address_to_the_other_side() -> Result<()> 
     run_in(&lab, &format!("N3={}; {script}", lab.namespace("n3")))?;
     lab.down()
 }
+
+#[test]
+fn commands_name_a_holder_that_answers_clients_but_no_manager() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("astray"), 2)
+    })?;
+    let address = lab.underlay().host(50)[0];
+    let run = |script: &str| run_in(&lab, &format!("V4={address}; {script}"));
+    run("netctl address create $V4; netctl address move $V4 n2")?;
+    let rules = "table inet cut { chain in { type filter hook input priority 0; iifname eth0 meta l4proto { tcp, udp } drop; }; }";
+    for node in ["n1", "n2"] {
+        command::run_inside(&lab.namespace(node), "nft", &[rules])?;
+    }
+    run(
+        r#"soon sh -c '$netctl node ls | grep "n2 *down" && $netctl address ls --no-trunc | grep "in use by"'
+        netctl node rm n2 2>&1 | grep "n2 may still answer for address $V4"
+        netctl node rm --force n2 2>&1 | grep 'may still answer'
+        soon sh -c "$netctl block add 203.0.113.9 2>&1 | grep 'MAC address .* at $V4'"
+        netctl address rm $V4 2>&1 | grep 'may keep the address.*MAC address'"#,
+    )?;
+    lab.down()
+}

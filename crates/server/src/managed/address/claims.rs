@@ -216,6 +216,11 @@ impl Claims {
             .all(|it| matches!(it.1.stance, Stance::Unfit(_)))
     }
 
+    /// The machine that answers while no live node holds the address.
+    pub(super) fn stranger(&self) -> Option<&str> {
+        self.conflict().filter(|_| self.holders().next().is_none())
+    }
+
     pub(super) fn conflict(&self) -> Option<&str> {
         self.alive
             .iter()
