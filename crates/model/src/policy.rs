@@ -15,7 +15,7 @@ pub const CONTAINER: &str = "container:";
 /// Prefix of a name that is not relative to a stack.
 const SERVICE: &str = "service:";
 
-/// The identity of a node that the list of a port in host mode has. Other nodes have none.
+/// The identity of a node that the list of a port in host mode admits. Other nodes have none.
 #[must_use]
 pub fn node_identity(node: &NodeName) -> String {
     format!("#node:{node}")

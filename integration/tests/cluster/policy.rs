@@ -70,6 +70,18 @@ END
     shows 'names no service' netctl service update -d --allow-from-add apii shop_db
     "#;
 
+/// The list of a port in host mode holds for other nodes at the task's own address, without a policy.
+const LISTED: &str = r#"
+    netctl service create --name listed --constraint node.hostname==n2 --stop-signal KILL --publish published=8096,target=8080,mode=host --image web:1
+    fetch() { $1 run --rm --network host web:1 timeout 10 wget -qO- http://$2; }
+    straight() { fetch docker $(task listed hostname -i | cut -d ' ' -f 1):8080; }
+    soon straight
+    netctl service update --publish-add published=8096,target=8080,from=203.0.113.0/24 listed
+    soon fails 'Connection refused' straight; soon fetch worker 127.0.0.1:8096
+    netctl service update --publish-add published=8096,target=8080,from=$NODE listed
+    soon straight; netctl service rm listed
+    "#;
+
 #[test]
 fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() -> Result<()> {
     if !can_make_labs() {
@@ -83,6 +95,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
     let prelude = format!("WORKER={}{PRELUDE}", lab.socket("n2").display());
     let run = |lab: &Lab, script: &str| run_in(lab, &[&prelude, script].concat());
     run(&lab, STACK)?;
+    run(&lab, LISTED)?;
 
     let script =
         "netctl service update -d --allow-from-rm near:8080/tcp shop_db; soon refused shop_near db";
@@ -116,13 +129,6 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         # The old task answers the new port too, so the one with this address may not run yet.
         guarded() { fails 'Connection refused' from_node $ingress:81 && shows '#node +shop_db +81/tcp +refused' netctl policy denials; }
         soon guarded
-
-        netctl service create --name listed --constraint node.hostname==n2 --stop-signal KILL --publish published=8096,target=8080,mode=host --image web:1
-        straight() { from_node $(task listed ip -4 -o address | grep -o "inet ${ingress%.*}\.[0-9]*" | cut -c 6-):8080; }
-        netctl service update --publish-add published=8096,target=8080,from=203.0.113.0/24 listed
-        soon fails 'Connection refused' straight
-        netctl service update --publish-add published=8096,target=8080,from=$(docker node inspect -f '{{.Status.Addr}}' n1) listed
-        soon straight; netctl service rm listed
 
         netctl network create late; netctl service create -d --name shown --replicas 0 --network late --publish 8097:80 --publish 8098:81 --image web:1
         shows 'of shown does not cover its published port to 80, 81' netctl network update --allow-from-add none late; netctl service rm shown

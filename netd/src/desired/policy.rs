@@ -133,6 +133,7 @@ impl PolicyIndex {
         for name in services {
             let (old, new) = (self.published.get(name), Targets::of(topology, name, node));
             if old != new.as_ref() {
+                is_outdated |= old.map(|it| &it.tasks) != new.as_ref().map(|it| &it.tasks);
                 is_outdated |= old.into_iter().chain(&new).any(|it| {
                     it.has_list() || it.tasks.keys().any(|it| self.input.tasks.contains_key(it))
                 });
@@ -206,9 +207,17 @@ impl PolicyIndex {
                 .ingress
                 .extend(guard.map(|it| (namespace.clone(), it)));
         }
+        // The lists of a task that is no backend yet are not known here.
+        let backends = BTreeSet::from_iter(self.published.values().flat_map(|it| it.tasks.keys()));
+        for (namespace, gateway) in &desired.gateways {
+            if !gateway.ingress.is_empty() && !backends.contains(namespace) {
+                let guard = desired.policy.ingress.entry(namespace.clone());
+                guard.or_insert(Enforcement::Enforce);
+            }
+        }
     }
 
-    /// Adds the rules for those ports. A node gets an identity only if a list has it.
+    /// Adds the rules for those ports. A list admits `this` node, and gives the nodes that it admits an identity.
     fn open_ports(&self, net: NetId, topology: &Topology, this: &NodeName, desired: &mut Desired) {
         for Targets { tasks, ports } in self.published.values() {
             let guarded = tasks
@@ -220,16 +229,17 @@ impl PolicyIndex {
             }));
             for (list, ports) in ports.iter().filter(|_| !guarded.is_empty()) {
                 let mut peers = Vec::from_iter(list.is_empty().then_some(Peer::Any(net)));
-                for prefix in list.iter() {
-                    let others = topology.nodes.iter().filter(|it| it.0 != this);
-                    for (name, node) in others.filter(|it| prefix.contains(it.1.address)) {
-                        let identity = Arc::<str>::from(policy::node_identity(name));
-                        let addresses = node.ingress.iter();
-                        desired
-                            .identities
-                            .extend(addresses.map(|it| ((net, *it), identity.clone())));
-                        peers.push(Peer::Client(net, identity));
-                    }
+                let is_listed = |(name, node): &(&NodeName, &topology::Node)| {
+                    *name == this || list.iter().any(|it| it.contains(node.address))
+                };
+                let nodes = (!list.is_empty()).then(|| topology.nodes.iter().filter(is_listed));
+                for (name, node) in nodes.into_iter().flatten() {
+                    let identity = Arc::<str>::from(policy::node_identity(name));
+                    let addresses = node.ingress.iter();
+                    desired
+                        .identities
+                        .extend(addresses.map(|it| ((net, *it), identity.clone())));
+                    peers.push(Peer::Client(net, identity));
                 }
                 let ports = Vec::from_iter(ports);
                 let ranges = ports.chunk_by(|one, next| one.0 == next.0 && next.1 - one.1 == 1);

@@ -157,21 +157,21 @@ pub(super) fn desired(topology: &Arc<Topology>, node: &NodeName) -> Option<Desir
 
 #[test]
 fn other_nodes_reach_the_task_of_a_host_port_only_if_its_list_has_them() {
-    let client = Arc::<str>::from("#node:n2");
-    for (options, is_guarded, is_admitted) in [
-        (r#"mode = "host""#, false, false),
-        (r#"from = ["198.51.100.0/24"]"#, false, false),
-        (r#"mode = "host", from = ["198.51.100.0/24"]"#, true, false),
-        (r#"mode = "host", from = ["192.0.2.0/24"]"#, true, true),
+    for (options, nodes) in [
+        (r#"mode = "host""#, &[][..]),
+        (r#"from = ["198.51.100.0/24"]"#, &[][..]),
+        (r#"mode = "host", from = ["198.51.100.0/24"]"#, &["n1"]),
+        (r#"mode = "host", from = ["192.0.2.0/24"]"#, &["n1", "n2"]),
     ] {
         let text = include_str!("../topology_file/tests/cluster.toml");
         let topology = check_text(&text.replace("algorithm = \"rr\"", options)).unwrap();
         let n1 = desired(&topology, &"n1".parse().unwrap()).unwrap();
-        assert_eq!(!n1.policy.ingress.is_empty(), is_guarded, "{options}");
+        assert_eq!(n1.policy.ingress.is_empty(), nodes.is_empty(), "{options}");
         let peers = n1.policy.rules.values().flatten().map(|it| it.peer.clone());
-        let expected = Peer::Client(n1.ingress.unwrap(), client.clone());
-        assert!(peers.eq(is_admitted.then_some(expected)), "{options}");
-        assert_eq!(n1.identities.values().any(|it| *it == client), is_admitted);
+        let peer = |it| Peer::Client(n1.ingress.unwrap(), format!("#node:{it}").into());
+        assert!(peers.eq(nodes.iter().map(peer)), "{options}");
+        let known = n1.identities.values().filter(|it| it.starts_with('#'));
+        assert_eq!(BTreeSet::from_iter(known).len(), nodes.len(), "{options}");
     }
 }
 

@@ -121,7 +121,7 @@ pub(super) fn names(assignment: &Assignment, task: &Task) -> Vec<String> {
     homes.map(|home| home.call(&name).0).collect()
 }
 
-/// The addresses of a task on its networks, but for that of published ports: it gets that when it works.
+/// The addresses of a task on its networks, but for that of published ports.
 pub(super) fn addresses(assignment: &Assignment, task: &Task) -> Vec<IpAddr> {
     let homes = homes(assignment, &task.spec.networks).into_iter();
     let attachments = homes.filter_map(|home| attachment(task, home.network?.id));

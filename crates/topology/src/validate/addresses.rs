@@ -155,9 +155,13 @@ fn by_line<'a>(users: &Users<'a>) -> Vec<(&'a NodeName, &'a nodes::Draft)> {
     nodes
 }
 
-/// Which tasks are behind a published port.
+/// Which tasks are behind a published port. One without a network has its stated address before that: its host name stands for it.
 pub(super) fn serving_tasks(users: &Users<'_>) -> Vec<bool> {
-    let mut serving = vec![false; users.endpoints.tasks.len()];
+    let has_network = |index: &usize| users.endpoints.all[*index].network.is_some();
+    let tasks = users.endpoints.tasks.iter();
+    let mut serving = Vec::from_iter(
+        tasks.map(|it| !it.ingress.is_empty() && !it.endpoints.iter().any(has_network)),
+    );
     let publishing = users
         .services
         .iter()
