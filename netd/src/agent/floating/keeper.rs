@@ -180,20 +180,21 @@ impl Orders {
 
     /// Releases each address when one of its standbys runs again. The data plane serves its clients until that has announced it.
     async fn hand_over(&self, host: &mut Host) -> Result<()> {
-        let mut before = BTreeMap::new();
+        // An address that returns is that of a new netd.
+        let (mut held, mut before) = (self.standbys.of_addresses.clone(), BTreeMap::new());
         loop {
             host.observe().await?;
             let leased = host.leased();
-            let held = self.standbys.of_addresses.iter();
-            let held = Vec::from_iter(held.filter(|it| leased.contains(it.0)));
-            let nodes = held.iter().flat_map(|it| it.1).chain([&self.node]);
+            held.retain(|it, _| leased.contains(it));
+            let nodes = held.values().flatten().chain([&self.node]);
             let now = self.ask(&nodes.cloned().collect()).await;
             if held.is_empty() || now.get(&self.node) == Some(&true) {
                 return Ok(());
             }
-            let is_back = |node| [&before, &now].iter().all(|it| it.get(node) == Some(&true));
-            for (address, _) in held.iter().filter(|it| it.1.iter().any(is_back)) {
-                host.release(**address).await?;
+            let is_back =
+                |node: &NodeName| [&before, &now].iter().all(|it| it.get(node) == Some(&true));
+            for (address, _) in held.extract_if(.., |_, it| it.iter().any(is_back)) {
+                host.release(address).await?;
             }
             before = now;
             sleep(RETURN).await;
