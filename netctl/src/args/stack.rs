@@ -205,7 +205,7 @@ pub(crate) struct Waiting {
     /// Maximum time to wait for services; 0 for no limit
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = millis)]
     pub(crate) timeout: u64,
-    /// Take over from another deploy of the stack; roll back over the changes of other clients, to other data, and even if only a part can run
+    /// Take over from another deploy of the stack; change settings that come from a swarm; roll back over the changes of other clients, to other data, and even if only a part can run
     #[arg(long)]
     pub(crate) force: bool,
     /// Show only warnings and errors

@@ -6,6 +6,7 @@
 mod build;
 mod console;
 mod context;
+mod dialect;
 mod hold;
 mod plan;
 mod rollout;
@@ -217,6 +218,7 @@ async fn prepare(
         }
     }
     let report = plan.check(client, before, console).await?;
+    dialect::check(&report, before, waiting.force, console)?;
     if !waiting.detach && !report.failures.is_empty() {
         let reasons = report.failures.join("\n");
         return Err(Failure::Over(format!(
