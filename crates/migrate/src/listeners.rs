@@ -1,10 +1,12 @@
 //! A task without a health check counts as healthy before it serves. The sockets of the swarm's tasks show what it has to open.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::try_join_all;
 
 use crate::error::Result;
 use crate::journal::{Group, Member};
-use crate::objects::service_of_task;
+use crate::objects::{items, service_of_task};
 use crate::session::Migration;
 use crate::step::{Listener, Step};
 use crate::survey::Survey;
@@ -20,11 +22,16 @@ impl Migration {
             let own = all
                 .iter()
                 .filter(|it| service_of_task(&it.task) == Some(name));
-            let common = own.map(|it| it.ports.clone()).reduce(|all, it| &all & &it);
+            let service = survey.service(&member.id);
+            let published = service.map_or(&[][..], |it| items(&it.endpoint["Ports"]));
+            let is_target = |port: &&u16| published.iter().any(|it| it["TargetPort"] == **port);
+            let served = own.map(|it| {
+                let bound = it.bound_ports.iter().filter(is_target);
+                BTreeSet::from_iter(it.ports.iter().chain(bound).copied())
+            });
+            let common = served.reduce(|all, it| &all & &it);
             // The sockets of the network `host` are those of all processes of the node.
-            let is_on_host = survey
-                .service(&member.id)
-                .is_some_and(|it| survey.is_on_host(it));
+            let is_on_host = service.is_some_and(|it| survey.is_on_host(it));
             let is_known = member.running > 0 && !is_on_host;
             member.listeners = common.filter(|_| is_known).unwrap_or_default();
         }
@@ -69,10 +76,13 @@ fn late(all: &[Listener], name: &str, member: &Member) -> Option<String> {
         all.iter()
             .filter(|it| service_of_task(&it.task) == Some(name)),
     );
-    let is_served = |port: &&u16| !own.is_empty() && own.iter().all(|it| it.ports.contains(port));
+    let is_served = |port: &&u16| {
+        let has_port = |it: &&Listener| it.ports.contains(port) || it.bound_ports.contains(port);
+        !own.is_empty() && own.iter().all(has_port)
+    };
     let port = member.listeners.iter().find(|it| !is_served(it))?;
     (member.replicas != Some(0)).then(|| {
-        format!("{name} does not listen on port {port} in all tasks (or use --ignore listeners)")
+        format!("{name} does not listen on port {port} in all tasks: it needs 0.0.0.0 or `::` there (or use --ignore listeners)")
     })
 }
 
@@ -91,6 +101,7 @@ mod tests {
                 task: "web.1.a".to_owned(),
                 is_in_netd: true,
                 ports: ports.iter().copied().collect(),
+                bound_ports: BTreeSet::new(),
             };
             late(&Vec::from_iter(tasks.iter().map(task)), "web", &member).is_some()
         };

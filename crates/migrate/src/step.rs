@@ -117,7 +117,10 @@ pub(crate) struct Sender {
 pub(crate) struct Listener {
     pub(crate) task: String,
     pub(crate) is_in_netd: bool,
+    /// On all addresses.
     pub(crate) ports: BTreeSet<u16>,
+    /// On one address. In netd only that of published ports counts.
+    pub(crate) bound_ports: BTreeSet<u16>,
 }
 
 /// The objects of a dockerd that must get no twin in netd.

@@ -291,6 +291,20 @@ refuses 'processes of n1*12201/udp' sending migrate back logs
 migrate back logs >&2
 swarm service rm logs exporter >/dev/null
 
+# A server may bind the address of its host name, but ports do not lead to that of its default route.
+bound() { start "$1" --constraint node.hostname==n1 --publish "published=$2,target=80,mode=host" --restart-condition none web:1 sh -c "httpd -h /www -p $3:80; $4"; }
+bound named 8093 '$(hostname -i)' 'until test -e /tmp/end; do sleep 0.1; done'
+bound first 8094 '$(ip route get 192.0.2.1 | sed -n "s/.* src \([0-9.]*\).*/\1/p")' 'sleep 999'
+for port in 8093 8094; do eventually page $port; done
+eventually migrate move named
+page 8093 >&2
+eventually refuses 'first does not listen on port 80' migrate move first --timeout 8s
+inside named touch /tmp/end
+eventually prints 0/1 docker service ls -f name=named --format '{{.Replicas}}'
+refuses 'would run the finished named again' migrate back named
+netctl service rm named >&2
+swarm service rm named first >/dev/null
+
 # A host port ties a task to its node only for the switch.
 swarm network create -d overlay --attachable --subnet 10.77.0.0/24 --gateway 10.77.0.254 near >/dev/null
 start loose --network near --endpoint-mode dnsrr --publish published=8081,target=8080,mode=host web:1
@@ -376,6 +390,8 @@ eventually prints 1/1 swarm service ls -f name=same --format '{{.Replicas}}'
 migrate move same >&2
 refuses 'No such image' docker image inspect 127.0.0.1:1/same:1
 task=$(running same_app '{{.ID}}')
+sed 's/cap_drop: .*/privileged: true/' same.yml >other.yml
+refuses 'same_app is from Docker*Nothing has changed' netctl stack deploy -c other.yml same
 netctl stack deploy -c same.yml same >&2
 prints "$task" running same_app '{{.ID}}'
 migrate back same >&2

@@ -115,6 +115,7 @@ impl Migration {
         remarks: &mut Remarks,
     ) -> Result<()> {
         let has_blocks = group.phase != Phase::Starting && !self.netd.blocks().await?.is_empty();
+        let tasks = self.netd.tasks().await?;
         for (name, member) in &group.services {
             let Some(theirs) = survey.service(&member.id) else {
                 remarks.blockers.extend(
@@ -135,7 +136,7 @@ impl Migration {
                 remarks.object(&self.options, name, changed_in_netd(name));
             }
             if group.phase == Phase::Moved
-                && member.running == 0
+                && (member.running == 0 || has_finished(name, &tasks))
                 && member.replicas > Some(0)
                 && spec::may_finish(&theirs.spec)
             {
@@ -509,6 +510,15 @@ impl Migration {
         }
         Ok(())
     }
+}
+
+/// Whether a task of a service has ended well, and is not replaced.
+fn has_finished(service: &str, tasks: &[api::cluster::Task]) -> bool {
+    let own = || tasks.iter().filter(|it| it.service == service);
+    let is_replaced = |ended: &api::cluster::Task| {
+        own().any(|it| it.name == ended.name && ["starting", "running"].contains(&&*it.state))
+    };
+    own().any(|it| it.state == "complete" && !is_replaced(it))
 }
 
 fn shares_port(one: &Object, other: &Object) -> bool {

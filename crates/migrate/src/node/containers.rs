@@ -14,9 +14,17 @@ use crate::error::Result;
 use crate::objects::{Container, items, text};
 use crate::step::{Listener, Sender};
 
+const SELF: &str = "/proc/self";
+/// States of include/net/tcp_states.h.
+const ESTABLISHED: &str = "01";
+const CLOSE: &str = "07";
+const LISTEN: &str = "0A";
+
 pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
     let theirs: Vec<Container> = Call::get("/containers/json").to(&node.dockerd).await?;
     let own = node.netd.all_containers().await?;
+    let ingress = own.iter().filter_map(|it| it.addresses.get("ingress"));
+    let ingress = Vec::from_iter(ingress.flatten().copied());
     blocking("/proc".into(), move |proc| {
         let processes = processes(proc)?;
         let theirs = theirs.iter().filter_map(|it| {
@@ -30,13 +38,25 @@ pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
             .into_iter()
             .filter_map(|it| Some((it.name, true, proc.join(it.pid?.to_string()))));
         let listener = |(task, is_in_netd, process): (String, bool, PathBuf)| {
-            let tables = ["net/tcp", "net/tcp6"]
-                .map(|it| read(process.join(it)))
-                .concat();
+            // Others may get another port at the next start.
+            let all = sockets(&process, "tcp", LISTEN).into_iter().map(|it| it.0);
+            let all = Vec::from_iter(all.filter(|it| it.port() < FIRST_EPHEMERAL));
+            let ports = |is_meant: &dyn Fn(IpAddr) -> bool| {
+                let meant = all.iter().filter(|it| is_meant(it.ip()));
+                meant.map(SocketAddr::port).collect()
+            };
+            let is_reached = |address: IpAddr| {
+                if is_in_netd {
+                    ingress.contains(&address)
+                } else {
+                    !address.is_loopback() && !address.is_unspecified()
+                }
+            };
             Listener {
                 task,
                 is_in_netd,
-                ports: served_ports(&tables),
+                ports: ports(&|it| it.is_unspecified()),
+                bound_ports: ports(&is_reached),
             }
         };
         Ok(theirs.chain(own).map(listener).collect())
@@ -44,42 +64,31 @@ pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
     .await
 }
 
-/// The listening sockets in `/proc/net/tcp` that are bound to all addresses, without those that may get another port at the next start.
-fn served_ports(table: &str) -> BTreeSet<u16> {
-    let port = |line: &str| {
-        let [_, local, _, "0A", ..] = Vec::from_iter(line.split_whitespace())[..] else {
-            return None;
-        };
-        let port = local.trim_start_matches('0').strip_prefix(':')?;
-        u16::from_str_radix(port, 16).ok()
-    };
-    table
-        .lines()
-        .filter_map(port)
-        .filter(|it| *it < FIRST_EPHEMERAL)
-        .collect()
-}
-
 pub(super) fn senders() -> BTreeSet<Sender> {
     let sender = |(local, peer): (SocketAddr, SocketAddr)| {
         let is_local = peer.ip().is_loopback() || peer.ip() == local.ip();
         Sender { peer, is_local }
     };
-    own_sockets("udp", "01").into_iter().map(sender).collect()
+    sockets(Path::new(SELF), "udp", ESTABLISHED)
+        .into_iter()
+        .map(sender)
+        .collect()
 }
 
 pub(super) fn servers() -> BTreeSet<(u64, String)> {
-    let all = [("tcp", "0A"), ("udp", "07")].map(|(protocol, state)| {
-        let ends = own_sockets(protocol, state).into_iter().map(|it| it.0);
+    let all = [("tcp", LISTEN), ("udp", CLOSE)].map(|(protocol, state)| {
+        let ends = sockets(Path::new(SELF), protocol, state)
+            .into_iter()
+            .map(|it| it.0);
         let public = ends.filter(|it| !it.ip().is_loopback());
         public.map(|it| (it.port().into(), protocol.to_owned()))
     });
     all.into_iter().flatten().collect()
 }
 
-/// The two ends of the node's sockets in one state of include/net/tcp_states.h.
-fn own_sockets(protocol: &str, state: &str) -> Vec<(SocketAddr, SocketAddr)> {
-    let tables = ["", "6"].map(|family| read(format!("/proc/self/net/{protocol}{family}").into()));
+/// The two ends of the sockets in one state, in the namespace of a process.
+fn sockets(process: &Path, protocol: &str, state: &str) -> Vec<(SocketAddr, SocketAddr)> {
+    let tables = ["", "6"].map(|family| read(process.join(format!("net/{protocol}{family}"))));
     let ends = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
         [_, local, remote, found, ..] if found == state => read_end(local).zip(read_end(remote)),
         _ => None,
