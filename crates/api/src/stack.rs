@@ -117,7 +117,7 @@ pub struct StackHistory {
     pub held_since: Option<Timestamp>,
     /// Whether the last deploy or rollback has changed something and not finished.
     pub is_unfinished: bool,
-    /// Services that other clients have changed since. A rollback then needs `force`.
+    /// Services and networks that other clients have changed since. A rollback then needs `force`.
     pub changed_by_others: Vec<String>,
     /// The effect of a rollback; `null` without a previous revision.
     pub rollback: Option<StackReport>,

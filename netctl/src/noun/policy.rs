@@ -101,7 +101,7 @@ impl Shown for PolicySuggestion {
 
 /// A Compose file with the labels, in which the services of `stack` have their short names.
 pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Vec<String> {
-    let head = "# Rules for the observed traffic. Add those for rare connections.".to_owned();
+    let head = "# Rules for the observed traffic. Add those for rare connections here: these lists replace those of earlier files.".to_owned();
     let version = "# For `docker stack deploy`, add the `version` of the stack's file.".to_owned();
     let prefix = stack.map(|it| format!("{it}_")).unwrap_or_default();
     let services = suggestion.services.iter().flat_map(|it| {

@@ -161,14 +161,16 @@ impl<'a> Access<'a> {
 
     /// A warning of the rules that a remaining list lacks: a command may have added them, for clients that are in use.
     pub(super) fn dropped_rules(&self, next: &Self) -> Option<String> {
-        let new = next.enforced()?;
         if self.spec.any_label(MODE) == Some("audit") && next.spec.any_label(MODE).is_none() {
+            let rest = next
+                .enforced()
+                .map_or("it has no lists", |_| "the lists of its file are enforced");
             return Some(format!(
-                "the audit of service {} ends, and the lists of its file are enforced",
+                "the audit of service {} ends, and {rest}",
                 next.spec.name
             ));
         }
-        let old = self.enforced()?;
+        let (old, new) = self.enforced().zip(next.enforced())?;
         let from = old.from.iter().find_map(|(network, rules)| {
             let replacement = || {
                 new.from
@@ -388,6 +390,29 @@ pub fn changes_access(old: &ServiceSpec, new: &ServiceSpec) -> bool {
             .any(|it| old.any_label(it) != new.any_label(it))
 }
 
+/// A release's `own` list with the rules that another one has gained from `old` to `new`, and without those that it has lost.
+fn copy_rules(own: &str, old: &str, new: &str) -> String {
+    let [own, old, new] = [own, old, new].map(|list| {
+        Vec::from_iter(
+            list.split(',')
+                .map(str::trim)
+                .filter(|it| !["", "none"].contains(it)),
+        )
+    });
+    let kept = own
+        .iter()
+        .filter(|it| !old.contains(it) || new.contains(it));
+    let gained = new
+        .iter()
+        .filter(|it| !old.contains(it) && !own.contains(it));
+    let list = Vec::from_iter(kept.chain(gained).copied()).join(", ");
+    if list.is_empty() {
+        "none".to_owned()
+    } else {
+        list
+    }
+}
+
 /// Gives `spec` the restrictions, closed ports and plain labels in which `new` differs from `old`.
 pub(super) fn copy_restrictions(spec: &mut ServiceSpec, old: &ServiceSpec, new: &ServiceSpec) {
     let names = old
@@ -400,9 +425,18 @@ pub(super) fn copy_restrictions(spec: &mut ServiceSpec, old: &ServiceSpec, new: 
         .chain(LABELS)
         .chain([MODE]);
     for name in names.filter(|it| old.labels.get(*it) != new.labels.get(*it)) {
-        spec.labels.remove(name);
-        spec.labels
-            .extend(new.labels.get(name).map(|it| (name.to_owned(), it.clone())));
+        let (own, old, new) = (
+            spec.labels.remove(name),
+            old.labels.get(name),
+            new.labels.get(name),
+        );
+        let value = match new {
+            Some(new) if [FROM, TO].contains(&name) && own.as_ref() != old => {
+                own.map(|own| copy_rules(&own, old.map_or("", String::as_str), new))
+            }
+            _ => new.cloned(),
+        };
+        spec.labels.extend(value.map(|it| (name.to_owned(), it)));
     }
     let key = |it: &PublishSpec| (it.published.ok_or(it.target), it.protocol);
     let find = |all: &ServiceSpec, port: &PublishSpec| {

@@ -147,17 +147,22 @@ pub fn change_network_clients(
 }
 
 /// Gives the `next` list of a network to the saved revision of its stack, unless the last deploy has changed that network.
+/// A rollback does not keep off a list that both its releases have: it needs `force` then.
 fn keep_in_rollback(draft: &mut Draft, id: Id, next: &NetworkSpec) {
+    let is_lifted =
+        draft.format() >= super::stack::HOLDS_SINCE && !next.driver_options.contains_key(FROM);
     let history = crate::stack_of(&next.labels).and_then(|it| draft.named::<StackHistory>(it));
     if let Some((history, now)) = history
         .map(|it| it.id)
         .zip(draft.get::<Network>(id).cloned())
     {
         draft.change(history, |it: &mut StackHistory| {
-            let saved = it.previous.iter_mut().flat_map(|it| &mut it.networks);
-            saved
-                .filter(|it| it.spec == now.spec)
-                .for_each(|it| it.spec = next.clone());
+            let mut saved = it.previous.iter_mut().flat_map(|it| &mut it.networks);
+            match saved.find(|it| it.spec == now.spec) {
+                Some(_) if is_lifted => it.changed_by_others.push(next.name.to_string()),
+                Some(saved) => saved.spec = next.clone(),
+                None => {}
+            }
         });
     }
 }

@@ -52,7 +52,7 @@ pub use writers::{check_successor, prune_window};
 /// The first format with [`StackHistory`].
 const HISTORY_SINCE: Format = Format::new(8);
 /// The first format with holds, changes by other clients, and groups of volumes.
-const HOLDS_SINCE: Format = Format::new(9);
+pub(super) const HOLDS_SINCE: Format = Format::new(9);
 /// Maximum size of a stack in bytes. A transaction may have it and the previous revision, and must reach a quorum in 3 s.
 const MAX_BYTES: usize = 8 << 20;
 
@@ -412,7 +412,13 @@ impl<'a> Transition<'a> {
         self.warn_of_gaps();
         self.prune_services(self.surplus());
         for spec in self.wanted.services.iter().filter(|it| !it.mode.is_job()) {
-            let warnings = volume_warnings(&self.draft, spec, &self.wanted.services);
+            let mut warnings = volume_warnings(&self.draft, spec, &self.wanted.services);
+            // A command may have given it a rule for a client of the later release.
+            warnings.extend(super::policy::warnings(
+                &self.draft,
+                spec,
+                &self.wanted.services,
+            ));
             warnings.into_iter().for_each(|it| self.warn(it));
         }
         for spec in self.hand_over_ports(self.wanted.services.iter().collect()) {

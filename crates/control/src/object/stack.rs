@@ -33,7 +33,7 @@ pub struct StackHistory {
     /// The deploy or rollback that alone may change the stack.
     #[serde(default)]
     pub hold: Option<StackHold>,
-    /// Services that other clients have changed since `previous` was saved, which is then more than one release old.
+    /// Services and networks that other clients have changed since `previous` was saved, which is then more than one release old.
     #[serde(default)]
     pub changed_by_others: Vec<String>,
     /// The volumes of each service of the last deploy that has several: they have to get one owner.

@@ -327,7 +327,7 @@ fn add_audits(
     labels.gaps.extend(BTreeSet::from_iter(
         audits.clone().filter_map(|it| it.gap.clone()),
     ));
-    let observed = audits.map(|it| it.observed_ms / 1000).max();
+    let observed = audits.map(|it| it.observed_ms.div_ceil(1000)).max();
     if observed.is_none() {
         labels
             .gaps

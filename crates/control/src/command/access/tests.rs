@@ -214,6 +214,8 @@ fn a_deploy_names_the_audit_that_it_ends() {
     assert!(
         warnings(&audited, &service(&[], &[1], &[]), true).contains("audit of service web ends")
     );
+    let open = service(&[(MODE, "audit")], &[0], &[]);
+    assert!(warnings(&open, &service(&[], &[0], &[]), true).contains("ends, and it has no lists"));
     assert_eq!(
         warnings(&audited, &service(&[(MODE, "enforce")], &[1], &[]), true),
         ""
@@ -237,4 +239,12 @@ fn a_port_that_refuses_clients_whom_no_command_has_named_is_warned_of() {
         ..narrow.endpoint.ports[0].clone()
     });
     assert!(warnings(&narrow, &two, false).starts_with("port 81 admits only"));
+}
+
+#[test]
+fn an_earlier_release_gets_the_changed_rules_and_keeps_its_own() {
+    let [mut earlier, old, new] =
+        ["api, backup", "next, backup", "next, job"].map(|it| service(&[(FROM, it)], &[0], &[]));
+    copy_restrictions(&mut earlier, &old, &new);
+    assert_eq!(earlier.labels[FROM], "api, job");
 }

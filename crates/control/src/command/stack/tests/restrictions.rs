@@ -274,6 +274,15 @@ fn a_rollback_keeps_the_list_that_a_command_has_given_a_network() {
         saved.as_ref().unwrap().networks[0].spec.driver_options[FROM],
         "none"
     );
+
+    // It does not keep one off.
+    world
+        .ask(|it| crate::command::change_network_clients(it, id, |_| Some(String::new())))
+        .unwrap();
+    let history = world.state.named::<StackHistory>(SHOP).unwrap();
+    let saved = &history.previous.as_ref().unwrap().networks[0].spec;
+    assert_eq!(saved.driver_options[FROM], "none");
+    assert_eq!(history.changed_by_others, [saved.name.as_str()]);
 }
 
 #[test]
