@@ -46,7 +46,7 @@ pub enum Stance {
 impl Stance {
     /// The fault of a new holder until its hook has ended.
     pub const HOOK_RUNS: &str = "its hook is still running";
-    /// The reason, before the holder's name, of a node that leaves a failover to those with the holder's settings.
+    /// The reason, before the holder's name, of a node that takes no part in a failover.
     pub const OTHER_SETTINGS: &str = "its address_hook or ingress_from is not that of";
 }
 

@@ -383,20 +383,29 @@ fn an_address_outlasts_the_end_of_netd_on_all_its_nodes() -> Result<()> {
         ..Spec::new(&Spec::unique_name("kept"), 2)
     })?;
     let [address, _] = lab.underlay().host(50);
+    let second = IpAddr::from([203, 0, 113, 50]);
+    for (node, own) in [("n1", "203.0.113.1/24"), ("n2", "203.0.113.2/24")] {
+        let add = ["address", "add", own, "dev", "eth0"];
+        command::run_inside(&lab.namespace(node), "ip", &add)?;
+    }
     let lease = format!(
         "lease() {{ ip -n {} address show to {address} | grep -E \"valid_lft $1sec\"; }}",
         lab.namespace("n1")
     );
     let script = format!(
-        "netctl address create {address}; netctl address move {address} n1; soon lease '..?'"
+        "for it in {second} {address}; do netctl address create $it; netctl address move $it n1; done; soon lease '..?'"
     );
     run_in(&lab, &format!("{lease}; {script}"))?;
     lab.kill("n1")?;
     lab.kill("n2")?;
     run_in(&lab, &format!("{lease}; soon lease ..."))?;
-    // Only the standby returns.
+    // Only the standby returns, without a subnet for the second address.
+    let delete = ["address", "delete", "203.0.113.2/24", "dev", "eth0"];
+    command::run_inside(&lab.namespace("n2"), "ip", &delete)?;
     lab.start("n2")?;
     wait_holders(&lab, &[address], &["n2"])?;
+    let lease = lease.replace(&address.to_string(), &second.to_string());
+    run_in(&lab, &format!("{lease}; soon lease ..."))?;
     lab.down()
 }
 
@@ -445,8 +454,19 @@ fn an_address_leaves_a_broken_hook_and_stays_on_the_last_node() -> Result<()> {
         r#"
         netctl node update --availability drain n2; netctl address create {address}
         netctl node update --availability drain n1 2>&1 | grep 'no other node can hold'
-        sleep 2; netctl address ls | grep 'one  *n1'
-        netctl node update --availability active n1; soon sh -c '! $netctl address ls --no-trunc | grep n1:'
+        sleep 2; netctl node update --availability drain n1 2>&1 | grep 'stays on n1'
+        "#
+    );
+    run_in(&lab, &script)?;
+    // As in a reboot.
+    lab.kill("n1")?;
+    let delete = ["address", "delete", &format!("{address}/32"), "dev", "eth0"];
+    command::run_inside(&lab.namespace("n1"), "ip", &delete)?;
+    lab.start("n1")?;
+    wait_holders(&lab, &[address], &["n1"])?;
+    let script = format!(
+        r#"
+        soon netctl node update --availability active n1; soon sh -c '! $netctl address ls --no-trunc | grep n1:'
         netctl node update --availability active n2
         soon sh -c '$netctl address move {address} n2 2>&1 | grep "holder with a fault"'
         "#
@@ -501,7 +521,7 @@ fn a_routed_address_stays_while_all_hooks_fail() -> Result<()> {
 }
 
 #[test]
-fn a_failover_prefers_the_same_clients_and_admits_no_more() -> Result<()> {
+fn a_failover_admits_the_same_clients() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
@@ -524,8 +544,11 @@ fn a_failover_prefers_the_same_clients_and_admits_no_more() -> Result<()> {
         "soon sh -c '$netctl address ls --no-trunc | grep different'
         netctl node update --label-add edge=yes n3; netctl address create 203.0.113.50 --mode all --constraint node.labels.edge==yes
         netctl node update --label-add edge=yes n2 2>&1 | grep 'lacks the ingress_from'
-        netctl node update --availability drain n1 2>&1 | grep 'admit different clients'",
+        netctl node update --availability drain n1 2>&1 | grep 'stays on n1'",
     )?;
+    for address in all {
+        run_in(&lab, &format!("netctl address move {address} n3"))?;
+    }
     wait_holders(&lab, &all, &["n3"])?;
 
     // The others would admit more clients.

@@ -26,7 +26,7 @@ struct Rest {
     moving: Vec<String>,
     /// A line for each volume that stays.
     stuck: Vec<String>,
-    /// A warning for each volume without a task, and each address of a lost node.
+    /// A warning for each volume without a task, and each address that does not move.
     idle: Vec<String>,
 }
 
@@ -178,10 +178,10 @@ async fn look(
 impl Rest {
     /// A cloud routes an address to the node until the hook of its next holder has succeeded.
     fn add_address(&mut self, node: &str, it: &api::FloatingAddress) {
+        let is_here = it.holders.iter().any(|it| it == node);
+        let has_heir = !it.standbys.is_empty() || it.holders.len() > 1;
         // It stays with a task that is stuck.
-        let is_due = self.stuck.is_empty()
-            && !it.standbys.is_empty()
-            && it.holders.iter().all(|it| it == node);
+        let is_due = self.stuck.is_empty() && has_heir && (is_here || it.holders.is_empty());
         if is_due || it.is_settling {
             self.moving.push(format!("address {} moves", it.address));
         } else if !it.faults.is_empty() {
@@ -189,6 +189,11 @@ impl Rest {
                 "address {} may still lead to {node}: {}",
                 it.address,
                 it.faults.join("; ")
+            ));
+        } else if is_here {
+            self.idle.push(format!(
+                "address {} stays on {node}, and is down without it",
+                it.address
             ));
         }
     }

@@ -218,7 +218,7 @@ impl Holder {
                 standbys.add(*address, &peers, absent.collect());
             }
             nodes.note_eligible(
-                state.claim(),
+                (spec, state.claim()),
                 &peers,
                 eligible.nodes.entry(*address).or_default(),
             );

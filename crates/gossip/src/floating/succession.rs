@@ -1,9 +1,9 @@
-//! The nodes that may follow a holder: a failover lifts no restriction, and keeps the holder's settings if it can.
+//! The nodes that may follow a holder: a failover changes nothing for clients.
 
 use model::NodeName;
 use model::edge::Terms;
 
-use super::{Offer, Peer, Stance};
+use super::{Peer, Stance};
 
 impl Peer<'_> {
     /// The last holder of an address with its present settings, if gossip shows them. `known` is the earlier result.
@@ -22,31 +22,34 @@ impl Peer<'_> {
         Some((holder.name.clone(), holder.offer?.terms()))
     }
 
-    /// Whether this node may take the address of `holder` without a command.
+    /// Whether this node may take the address of the last `holder` without a command.
     ///
     /// # Errors
-    /// Its stance if it admits more clients, or if a standby is more like the holder.
+    /// Its stance if it admits other clients or lacks a hook, or if it knows no holder and others refuse to follow one.
     pub fn may_follow(
         &self,
-        (holder, terms): &(NodeName, Terms),
+        holder: Option<&(NodeName, Terms)>,
         others: &[Peer<'_>],
     ) -> Result<(), Stance> {
-        let Some(own) = self.offer.filter(|_| holder != self.name).map(Offer::terms) else {
-            return Ok(());
+        let refuses = |it: &Peer<'_>| {
+            it.is_alive
+                && matches!(&it.claim.stance, Stance::Unfit(it) if it.starts_with(Stance::OTHER_SETTINGS))
         };
-        let mut standbys = others
-            .iter()
-            .filter(|it| it.is_alive && it.claim.stance == Stance::Standby)
-            .filter_map(|it| it.offer);
-        let remedy = if !terms.clients.covers(&own.clients) {
-            ": only `netctl address move` gives it the address"
-        } else if !own.can_replace(terms) && standbys.any(|it| it.terms().can_replace(terms)) {
-            ""
-        } else {
-            return Ok(());
+        let reason = match holder {
+            None if others.iter().any(refuses) => {
+                "it does not know the settings of the last holder".to_owned()
+            }
+            Some((name, terms))
+                if name != self.name
+                    && self.offer.is_some_and(|it| !it.terms().can_replace(terms)) =>
+            {
+                format!("{} {name}", Stance::OTHER_SETTINGS)
+            }
+            _ => return Ok(()),
         };
-        let reason = format!("{} {holder}{remedy}", Stance::OTHER_SETTINGS);
-        Err(Stance::Unfit(reason))
+        Err(Stance::Unfit(format!(
+            "{reason}: only `netctl address move` gives it the address"
+        )))
     }
 }
 
@@ -55,7 +58,7 @@ mod tests {
     use model::Sources;
 
     use super::*;
-    use crate::floating::Claim;
+    use crate::floating::{Claim, Offer};
 
     fn node(name: &str, clients: &[&str]) -> (NodeName, Offer) {
         let offer = Offer {
@@ -75,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wider_standby_never_follows_and_a_narrower_one_only_as_the_last() {
+    fn only_a_standby_with_the_same_clients_follows() {
         let [holder, same, narrow, wide] = [
             node("n1", &["10.0.0.0/8"]),
             node("n2", &["10.0.0.0/8"]),
@@ -84,11 +87,14 @@ mod tests {
         ];
         let holder = (holder.0, holder.1.terms());
         let [same, narrow, wide] = [&same, &narrow, &wide].map(|it| peer(it, 1, Stance::Standby));
-        assert!(wide.may_follow(&holder, &[]).is_err());
-        let others = [same, wide];
-        assert!(narrow.may_follow(&holder, &others).is_err());
-        assert!(narrow.may_follow(&holder, &others[1..]).is_ok());
-        assert!(others[0].may_follow(&holder, &[narrow]).is_ok());
+        assert!(same.may_follow(Some(&holder), &[]).is_ok());
+        assert!(wide.may_follow(Some(&holder), &[]).is_err());
+        let stance = narrow.may_follow(Some(&holder), &[]).unwrap_err();
+
+        // A node that joins later has never seen the holder.
+        assert!(wide.may_follow(None, &[same]).is_ok());
+        let claim = Claim { term: 1, stance };
+        assert!(wide.may_follow(None, &[Peer { claim, ..narrow }]).is_err());
     }
 
     #[test]

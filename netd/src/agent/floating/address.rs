@@ -43,8 +43,6 @@ pub(super) struct Address {
     was_cut_off: bool,
     /// The last live holder, and the time at which it was seen.
     holder: Option<(NodeName, Claim, Instant)>,
-    /// Whether no other node has held the address after this one.
-    was_last_holder: bool,
     /// The length of the lease, in seconds.
     lease: u32,
     /// The interface as of the last tick, or the reason for having none.
@@ -92,7 +90,6 @@ impl Address {
             was_cut_off: false,
             holder: None,
             lease: 0,
-            was_last_holder: is_leased,
             hook_calls: (0, now),
             interface: None,
             due: now,
@@ -173,7 +170,7 @@ impl Address {
     fn remember_holder<'a>(&mut self, snapshot: &'a Snapshot, peers: &mut Vec<Peer<'a>>) {
         if let Some(holder) = peers.iter().find(|it| it.is_alive && it.claim.is_holder()) {
             self.holder = Some((holder.name.clone(), holder.claim.clone(), Instant::now()));
-            (self.was_cut_off, self.was_last_holder) = (false, false);
+            self.was_cut_off = false;
         } else if let Some((name, claim, seen)) = &self.holder
             && seen.elapsed() < RESTART
             && peers.iter().all(|it| it.name != name)
@@ -199,8 +196,10 @@ impl Address {
         if round.host.has_foreign(self.address) {
             return Err(Stance::Conflict(format!("node {}", round.wanted.node)));
         }
-        // A drained node still serves the mesh.
-        let is_last = self.was_last_holder && !has_heir(peers);
+        let is_holder = self.claim.is_holder();
+        // A drained node still serves the mesh, also after a reboot.
+        let was_last = is_holder || last_holder.is_some_and(|it| it.0 == round.wanted.node);
+        let is_last = was_last && !has_heir(peers);
         if let Some(reason) = spec
             .exclusion
             .as_ref()
@@ -234,9 +233,9 @@ impl Address {
             Stance::Unfit(reason)
         })?;
 
-        let is_holder = self.claim.is_holder();
         let is_warm = self.known_since.elapsed() >= WARM_UP;
-        if !is_holder && !round.wanted.answered.contains(&self.address) {
+        let is_ready = round.wanted.answered.contains(&self.address) && round.nodes.offer.is_some();
+        if !is_holder && !is_ready {
             let unfit = Stance::Unfit("its data plane is not ready".to_owned());
             return Err(if is_warm { unfit } else { Stance::Standby });
         }
@@ -247,12 +246,11 @@ impl Address {
         if spec.is_on_all && self.side == Side::Idle && round.paths.is_stranded() {
             return Err(Stance::Unfit(Paths::STRANDED.to_owned()));
         }
-        if let Some(holder) = last_holder
-            && !is_holder
-            && !spec.is_on_all
-            && spec.move_term <= self.claim.highest_term(peers)
-        {
-            round.nodes.own(&self.claim).may_follow(holder, peers)?;
+        if !is_holder && !spec.is_on_all && spec.move_term <= self.claim.highest_term(peers) {
+            round
+                .nodes
+                .own(&self.claim)
+                .may_follow(last_holder, peers)?;
         }
         self.broken_path = round
             .paths

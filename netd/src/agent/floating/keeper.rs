@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use dataplane::floating::{Host, owner};
+use dataplane::floating::{Choice, Host, owner};
 use gossip::floating::{Peer, Stance};
 use model::NodeName;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::address::LONG_LEASE;
@@ -156,21 +156,39 @@ pub(crate) fn run(instance: &str) -> Result<()> {
     })
 }
 
+/// Leases an address again until `end` if no standby has taken it, as one that was drained meanwhile. Returns whether it did.
+async fn resume(host: &mut Host, address: IpAddr, end: Instant) -> Result<bool> {
+    let seconds = u32::try_from(end.duration_since(Instant::now()).as_secs())?;
+    if seconds == 0 || !matches!(owner(address).await, Ok(None)) {
+        return Ok(false);
+    }
+    let interface = host.interface(Choice::Subnet(address)).await?;
+    host.lease(&interface, address, seconds).await?;
+    Ok(true)
+}
+
 impl Orders {
-    /// Prolongs short leases if netd has ended on all standbys, too: each daemon has counted on another.
+    /// Prolongs a short lease if netd has ended on all its standbys, too: each daemon has counted on another.
     async fn prolong(&self, host: &mut Host) -> Result<()> {
         let alive = &self.standbys.alive;
         let answers = self.ask(alive).await;
-        // Silence proves nothing: this node may be the one that is cut off.
-        if alive.is_empty() || alive.iter().any(|it| answers.get(it) != Some(&false)) {
-            return Ok(());
-        }
+        let is_left = |address: &IpAddr| {
+            let all = self
+                .standbys
+                .of_addresses
+                .get(address)
+                .into_iter()
+                .flatten();
+            let heirs = Vec::from_iter(all.filter(|it| alive.contains(*it)));
+            // Silence proves nothing: this node may be the one that is cut off.
+            !heirs.is_empty() && heirs.iter().all(|it| answers.get(*it) == Some(&false))
+        };
         host.observe().await?;
         let is_routed = self.is_routed;
         let is_free = move |it| async move {
             (is_routed || !matches!(owner(it).await, Ok(Some(_)))).then_some(it)
         };
-        let free = JoinSet::from_iter(host.leased().into_iter().map(is_free))
+        let free = JoinSet::from_iter(host.leased().into_iter().filter(is_left).map(is_free))
             .join_all()
             .await;
         Ok(host
@@ -180,21 +198,31 @@ impl Orders {
 
     /// Releases each address when one of its standbys runs again. The data plane serves its clients until that has announced it.
     async fn hand_over(&self, host: &mut Host) -> Result<()> {
-        // An address that returns is that of a new netd.
+        let end = Instant::now() + Duration::from_secs(LONG_LEASE.into());
         let (mut held, mut before) = (self.standbys.of_addresses.clone(), BTreeMap::new());
+        let mut released = Vec::new();
         loop {
             host.observe().await?;
             let leased = host.leased();
-            held.retain(|it, _| leased.contains(it));
+            held.retain(|it, _| leased.contains(it) || released.contains(it));
             let nodes = held.values().flatten().chain([&self.node]);
             let now = self.ask(&nodes.cloned().collect()).await;
             if held.is_empty() || now.get(&self.node) == Some(&true) {
                 return Ok(());
             }
+            for address in std::mem::take(&mut released) {
+                if self.is_routed || !resume(host, address, end).await? {
+                    held.remove(&address);
+                }
+            }
             let is_back =
                 |node: &NodeName| [&before, &now].iter().all(|it| it.get(node) == Some(&true));
-            for (address, _) in held.extract_if(.., |_, it| it.iter().any(is_back)) {
-                host.release(address).await?;
+            for (address, standbys) in &mut held {
+                // Each has one chance.
+                if standbys.extract_if(.., is_back).count() > 0 {
+                    host.release(*address).await?;
+                    released.push(*address);
+                }
             }
             before = now;
             sleep(RETURN).await;

@@ -80,11 +80,14 @@ impl<'a> Nodes<'a> {
     /// Updates the eligible nodes of an address from the claims. One that restarts or has no carrier stays as it was.
     pub(super) fn note_eligible(
         &self,
-        own: &Claim,
+        (spec, own): (&Floating, &Claim),
         peers: &[Peer<'_>],
         eligible: &mut BTreeSet<NodeName>,
     ) {
-        eligible.retain(|it| self.may_exist(it));
+        // Gossip forgets a lost node after a day, and managers only when it is removed.
+        let places = || spec.places.values().flatten();
+        eligible
+            .retain(|node| self.may_exist(node) || places().any(|it| it.contains(node.as_str())));
         let others = peers.iter().map(|it| (it.name, &it.claim, it.offer));
         for (name, claim, offer) in others.chain([(self.name, own, self.offer)]) {
             let is_eligible = match &claim.stance {

@@ -161,7 +161,7 @@ impl Claims {
             )
         } else {
             format!(
-                "{first} and {other} admit different clients by ingress_from, and no failover admits more: give them one list, or the address a --constraint"
+                "{first} and {other} admit different clients by ingress_from, so neither follows the other: give them one list, or the address a --constraint"
             )
         })
     }

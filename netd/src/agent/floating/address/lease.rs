@@ -46,7 +46,7 @@ impl Address {
             }
             (self.lease, self.due) = (lease, now + renewal);
         }
-        (self.claim.term, self.was_last_holder) = (term, true);
+        self.claim.term = term;
         let company = Vec::from_iter(alive().map(|it| (it.name.clone(), it.claim.is_holder())));
         // The other side may have taken over.
         let has_shrunk = company.len() < self.company.len();
