@@ -146,11 +146,9 @@ impl Migration {
     /// Without the node of a half-moved volume, an old copy or none would seem to be the data.
     async fn survey_with_volumes(&self, group: &Group) -> Result<Survey> {
         let check = |survey: &Survey| {
-            let mut needed = group
-                .volumes()
-                .into_iter()
-                .filter(|_| group.phase == Phase::Switching);
-            needed.try_for_each(|it| survey.machine(&it.node).map(drop))
+            let all = group.services.values().flat_map(Member::data_nodes);
+            let mut needed = all.filter(|_| !matches!(group.phase, Phase::Starting | Phase::Moved));
+            needed.try_for_each(|it| survey.machine(it).map(drop))
         };
         self.until(async || check(&self.survey().await?).map(|()| Vec::new()))
             .await?;
@@ -271,8 +269,8 @@ impl Migration {
             }
             self.update(swarm, &service.id, spec::rejoin_stack).await?;
         }
+        self.await_listeners(swarm, survey, group).await?;
         if !group.stops_first {
-            self.await_listeners(swarm, survey, group).await?;
             // Swarm's mesh learns of tasks by gossip.
             self.drain(group).await?;
             self.check_unchanged(group).await?;

@@ -41,6 +41,15 @@ impl Migration {
             refuse(survey.absences())?;
             let selected = select(groups(&survey, &journal), stacks)?;
             for mut group in selected.into_iter().filter(|it| it.phase != Phase::Swarm) {
+                if group.phase == Phase::Resuming
+                    && !group.stops_first
+                    && self.services(Side::Netd, &group).await?.len() == group.services.len()
+                {
+                    // netd still serves, and the swarm's tasks may never start.
+                    journal
+                        .enter(&self.netd, &mut group, Phase::Switching)
+                        .await?;
+                }
                 if group.phase == Phase::Moved {
                     self.park_again(&survey, &group).await?;
                 } else if group.phase == Phase::Switching

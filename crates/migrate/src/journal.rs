@@ -118,6 +118,19 @@ pub(crate) struct VolumeCopy {
     pub(crate) had_files: bool,
 }
 
+impl Member {
+    /// The nodes without which the swarm would start it on other data: those of its volumes, or else its only one.
+    pub(crate) fn data_nodes(&self) -> BTreeSet<&String> {
+        let is_bound = self.volumes.is_empty() && !self.is_loose && self.nodes.len() == 1;
+        let bound = self.nodes.iter().filter(|_| is_bound);
+        self.volumes
+            .iter()
+            .map(|it| &it.node)
+            .chain(bound)
+            .collect()
+    }
+}
+
 impl Group {
     pub(crate) fn name(&self) -> String {
         list(&self.stacks)

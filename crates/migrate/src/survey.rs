@@ -45,6 +45,8 @@ pub(crate) struct Survey {
     pub(crate) services: Vec<Object>,
     /// The service of each task that runs and is healthy.
     pub(crate) healthy: Vec<String>,
+    /// That of each other task that is to run.
+    pub(crate) unhealthy: Vec<String>,
     pub(crate) secrets: Vec<Object>,
     pub(crate) configs: Vec<Object>,
     /// By ID, with `host` and `bridge` if services use them.
@@ -242,14 +244,17 @@ impl Migration {
         )
         .await?;
         let tasks: Vec<Value> = self.dockerd(manager, Call::get("/tasks")).await?;
-        let healthy = tasks
-            .iter()
-            .filter(|it| is_healthy(it))
-            .map(|it| text(&it["ServiceID"]).to_owned())
-            .collect();
+        let [healthy, unhealthy] = [true, false].map(|wanted| {
+            let due = tasks
+                .iter()
+                .filter(|it| ["running", "ready"].contains(&text(&it["DesiredState"])));
+            let own = due.filter(|it| is_healthy(it) == wanted);
+            own.map(|it| text(&it["ServiceID"]).to_owned()).collect()
+        });
         let own = Call::get("/services").to(&self.netd).await?;
         Ok(Survey {
             healthy,
+            unhealthy,
             machines,
             nodes,
             services,

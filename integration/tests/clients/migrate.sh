@@ -293,13 +293,13 @@ swarm service rm logs exporter >/dev/null
 
 # A server may bind the address of its host name, but ports do not lead to that of its default route.
 bound() { start "$1" --constraint node.hostname==n1 --publish "published=$2,target=80,mode=host" --restart-condition none web:1 sh -c "httpd -h /www -p $3:80; $4"; }
-bound named 8093 '$(hostname -i)' 'until test -e /tmp/end; do sleep 0.1; done'
+bound named 8093 '$(hostname -i)' 'until test -e /end; do sleep 0.1; done'
 bound first 8094 '$(ip route get 192.0.2.1 | sed -n "s/.* src \([0-9.]*\).*/\1/p")' 'sleep 999'
 for port in 8093 8094; do eventually page $port; done
 eventually migrate move named
 page 8093 >&2
 eventually refuses 'first does not listen on port 80' migrate move first --timeout 8s
-inside named touch /tmp/end
+inside named touch /end
 eventually prints 0/1 docker service ls -f name=named --format '{{.Replicas}}'
 refuses 'would run the finished named again' migrate back named
 netctl service rm named >&2
@@ -329,7 +329,17 @@ for node in n1 n2; do swarm node update --availability active $node >/dev/null; 
 wait $! && fail 'the return has dropped a change'
 prints '*loose has changed in netd*' cat returning
 refuses 'loose has changed in netd' migrate back loose --force
-migrate back loose --ignore loose >&2
+# netd keeps what the swarm cannot start.
+migrate move loose >&2
+rm returning
+for node in n1 n2; do swarm node update --availability pause $node >/dev/null; done
+"$PROGRAMS/netctl" --socket n1.sock migrate back loose --ignore loose --ignore guest --ignore nodes 2>returning &
+eventually grep -q 'starting the swarm' returning
+kill -INT $!
+wait $! && fail 'an interrupted return has succeeded'
+prints '*runs in netd' migrate move loose
+for node in n1 n2; do swarm node update --availability active $node >/dev/null; done
+migrate back loose --ignore loose --ignore guest >&2
 prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' loose
 
 refuses 'network near has not moved' create other --network near web:1
@@ -365,6 +375,11 @@ migrate move loose >&2
 refuses 'loose has changed in netd' migrate back loose
 netctl service rm loose >/dev/null
 refuses 'only the swarm has loose' migrate move loose
+
+start sick --mode global --health-cmd false --health-start-period 1h web:1
+eventually prints '?*' swarm service ps -q sick
+refuses 'not all of its tasks are healthy' migrate move sick
+swarm service rm sick >/dev/null
 
 # A deploy of the unchanged file replaces no task, and leaves the way back. The manager's copy of the image is outdated.
 cat >same.yml <<END
@@ -402,5 +417,9 @@ netctl node update --label-add disk=slow n2 >/dev/null
 refuses 'placed by the label disk' migrate move db
 refuses 'undoing the move*the swarm runs these services again' migrate move db --ignore labels
 prints '2 2' sorted in_swarm n2 db cat /data/file /data/unnamed/file
+eventually prints 1/1 swarm service ls -f name=same --format '{{.Replicas}}'
+migrate move same >&2
 daemon kill n2
 refuses 'node n2' migrate move db
+# The swarm would start it on another node's files.
+refuses 'node n2 is needed' migrate back same --ignore nodes

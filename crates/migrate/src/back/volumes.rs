@@ -96,9 +96,9 @@ impl Migration {
                 note_files(member, &copies);
             }
             let nodes = BTreeSet::from_iter(member.volumes.iter().map(|it| &it.node));
-            nodes
-                .iter()
-                .try_for_each(|it| survey.machine(it).map(drop))?;
+            for node in member.data_nodes() {
+                survey.machine(node)?;
+            }
             if nodes.len() > 1 && has_volumes_by_slot(&service.spec) {
                 return Err(Error::blocked(format!(
                     "the swarm cannot place the slots of {name} with their volumes on {}: bring all to one node with `netctl volume move`",

@@ -110,6 +110,9 @@ impl Check<'_> {
                 "{running} of its {wanted} tasks are healthy, and netd would start all, finished ones too: wait, or scale it to {running}"
             );
             self.remarks.object(self.options, service.name(), reason);
+        } else if spec::is_global(&service.spec) && self.survey.unhealthy.contains(&service.id) {
+            let reason = "not all of its tasks are healthy: wait".to_owned();
+            self.remarks.object(self.options, service.name(), reason);
         }
         for used in items(&spec::container(&service.spec)["Secrets"]) {
             if self

@@ -1,21 +1,41 @@
 //! Services that Docker's client has deployed. `docker stack deploy` reads the same files by other rules than Compose and netctl: it
 //! ignores `.env` and keys such as `privileged`, and keeps the quotes of env files.
 
-use api::{MOVED_LABEL, StackObject, StackReport};
+use api::{FieldChange, MOVED_LABEL, StackObject, StackReport};
+use serde_json::Value;
 
 use super::console::Console;
 use super::snapshot::Snapshot;
 use crate::failure::Failure;
 
 /// The settings that both read alike, or that differ only in harmless defaults.
-const ALIKE: [&str; 6] = [
-    "Task.Container.Image",
+const ALIKE: [&str; 5] = [
+    "Labels.com.docker.stack.",
     "Task.Force",
     "Task.Labels",
-    "Task.Networks",
-    "Task.Placement",
+    "Task.Placement.Platforms",
     "Task.Restart.DelayMs",
 ];
+
+/// Whether a change may come from the other rules, and is more than another spelling.
+fn is_doubtful(FieldChange { path, old, new }: &FieldChange) -> bool {
+    let is_under = |prefixes: &[&str]| prefixes.iter().any(|it| path.starts_with(it));
+    let tag = |image: &str| {
+        let name = image.split('@').next().unwrap_or_default();
+        name.trim_end_matches(":latest").to_owned()
+    };
+    let is_respelt = match (old, new) {
+        (Value::String(old), Value::String(new)) => {
+            path == "Task.Container.Image" && tag(old) == tag(new)
+        }
+        (Value::Array(old), Value::Array(new)) => {
+            old.len() == new.len() && old.iter().all(|it| new.contains(it))
+        }
+        // Both clients and the move add labels of their own.
+        _ => is_under(&["Labels"]),
+    };
+    is_under(&["Task.", "Ports", "Mode", "Labels"]) && !is_under(&ALIKE) && !is_respelt
+}
 
 /// Warns of changes that the files may not mean. Refuses them for a service that has just come from a swarm, unless `is_forced`.
 pub(super) fn check(
@@ -34,11 +54,8 @@ pub(super) fn check(
         let Some(deployed) = deployed.filter(|it| it.docker.is_some()) else {
             continue;
         };
-        let paths = change.fields.iter().map(|it| it.path.as_str());
-        let paths = Vec::from_iter(paths.filter(|path| {
-            (path.starts_with("Task.") || path.starts_with("Ports"))
-                && !ALIKE.iter().any(|it| path.starts_with(it))
-        }));
+        let doubtful = change.fields.iter().filter(|it| is_doubtful(it));
+        let paths = Vec::from_iter(doubtful.map(|it| it.path.as_str()));
         if paths.is_empty() {
             continue;
         }
@@ -65,4 +82,30 @@ pub(super) fn check(
         "{}\nNothing has changed. Compare by `netctl stack diff`, and use --force if that is meant, or go on with `docker stack deploy`.",
         refusals.join("\n")
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn values_that_variables_fill_are_doubtful_and_spellings_are_not() {
+        let image = "Task.Container.Image";
+        for (path, old, new, expected) in [
+            (image, json!("pg:15@sha256:a"), json!("pg:16"), true),
+            (image, json!("pg:latest@sha256:a"), json!("pg"), false),
+            ("Mode.Replicated.Replicas", json!(1), json!(3), true),
+            ("Labels.rule", json!("Host(``)"), json!("Host(`a`)"), true),
+            ("Labels.moved-from-swarm", json!("true"), Value::Null, false),
+            ("Task.Networks[back]", json!({}), Value::Null, true),
+            ("Ports", json!([80, 81]), json!([81, 80]), false),
+            ("Ports", json!([80, 81]), json!([80, 82]), true),
+        ] {
+            let path = path.to_owned();
+            let change = FieldChange { path, old, new };
+            assert_eq!(is_doubtful(&change), expected, "{change:?}");
+        }
+    }
 }

@@ -49,12 +49,12 @@ pub(super) fn changes(
     all
 }
 
-/// Removals come first. `view` returns the fields of an object that are compared.
+/// Removals come first. `view` returns the compared fields of a version of an object; it gets the old one, too.
 fn of_kind<T: StackMember>(
     (before, after): (&State, &State),
     stack: &str,
     kind: StackObject,
-    view: fn(&State, &T) -> Value,
+    view: fn(&State, &T, &T) -> Value,
 ) -> Vec<StackChange> {
     let change = |object: &T, action, fields| StackChange {
         kind,
@@ -69,7 +69,8 @@ fn of_kind<T: StackMember>(
         let mut fields = Vec::new();
         let action = if let Some(was) = before.get::<T>(now.id()) {
             if !Arc::ptr_eq(was, &now) {
-                compare("", &view(before, was), &view(after, &now), &mut fields);
+                let (old, new) = (view(before, was, was), view(after, &now, was));
+                compare("", &old, &new, &mut fields);
             }
             if fields.is_empty() {
                 continue;
@@ -164,8 +165,15 @@ fn is_stated(value: &Value) -> bool {
     .contains(value)
 }
 
-fn service(state: &State, service: &Service) -> Value {
-    let mut spec = spec::wire_service(state, &service.spec);
+fn service(state: &State, service: &Service, old: &Service) -> Value {
+    let mut spec = service.spec.clone();
+    if !old.spec.docker.is_empty() {
+        spec.task.process.normalise();
+        if let Some(container) = &mut spec.task.process.container {
+            container.clear_volume_labels();
+        }
+    }
+    let mut spec = spec::wire_service(state, &spec);
     spec.docker = None;
     spec.labels.remove(model::spec::ServiceSpec::DEPENDS_ON);
     let mut view = json!(spec);
@@ -173,11 +181,11 @@ fn service(state: &State, service: &Service) -> Value {
     view
 }
 
-fn network(_: &State, network: &Network) -> Value {
+fn network(_: &State, network: &Network, _: &Network) -> Value {
     let spec = &network.spec;
     json!({"Labels": spec.labels, "Attachable": spec.attachable, "DriverOptions": spec.driver_options})
 }
 
-fn labels<T: StackMember>(_: &State, object: &T) -> Value {
+fn labels<T: StackMember>(_: &State, object: &T, _: &T) -> Value {
     json!({"Labels": object.labels()})
 }
