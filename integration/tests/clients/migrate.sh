@@ -288,7 +288,11 @@ start exporter --label com.docker.stack.namespace=logs --constraint node.hostnam
 for name in logs exporter; do eventually in_swarm n1 $name true; done
 eventually migrate move logs
 refuses 'processes of n1*12201/udp' sending migrate back logs
-migrate back logs >&2
+start thief --constraint node.hostname==n1 --publish published=12202,target=80,mode=host web:1 false
+eventually prints '?*' swarm service ps -q thief
+refuses 'thief has its port' migrate back logs
+swarm service rm thief >/dev/null
+eventually migrate back logs >&2
 swarm service rm logs exporter >/dev/null
 
 # A server may bind the address of its host name, but ports do not lead to that of its default route.

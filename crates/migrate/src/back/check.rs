@@ -412,7 +412,7 @@ impl Migration {
             {
                 Some(paths)
             } else {
-                taken_port(survey, service, machine).filter(|_| member.running > 0)
+                taken_port(survey, service, (theirs, machine)).filter(|_| member.running > 0)
             };
             has_node |= lack.is_none();
             let is_needed = member.nodes.contains(node)
@@ -550,14 +550,17 @@ fn unrecorded(survey: &Survey, group: &Group) -> impl Iterator<Item = String> {
     })
 }
 
-/// An obstacle if another task of the swarm has a host port of a service on a node.
-fn taken_port(survey: &Survey, service: &Object, machine: &Machine) -> Option<String> {
+/// An obstacle if another task of the swarm has a host port of a service on a node, or waits for netd to release it.
+fn taken_port(
+    survey: &Survey,
+    service: &Object,
+    (node, machine): (&Object, &Machine),
+) -> Option<String> {
     let tasks = machine.facts.containers.iter().filter(|it| it.runs());
-    let others = Vec::from_iter(
-        tasks
-            .filter_map(|it| survey.service(it.service()?))
-            .filter(|it| it.id != service.id),
-    );
+    let running = tasks.filter_map(|it| survey.service(it.service()?));
+    let waiting = survey.unhealthy.iter().filter_map(|it| survey.service(it));
+    let all = running.chain(waiting.filter(|it| spec::allows(&it.spec, node)));
+    let others = Vec::from_iter(all.filter(|it| it.id != service.id));
     let has_port = |other: &&&Object| {
         spec::host_ports(&other.spec)
             .any(|port| spec::host_ports(&service.spec).any(|it| it == port))

@@ -98,7 +98,7 @@ impl Check<'_> {
         } else if spec::is_job(&service.spec) && self.survey.tasks(&service.id).next().is_some() {
             self.block("the job runs: wait for its end");
         } else if spec::is_job(&service.spec) {
-            self.note("the job does not run again by itself: it gets the label netd.schedule=manual, for `netctl service run`");
+            self.note("the job does not run again by itself: it gets the label netd.schedule=manual, for `netctl service run`; `docker stack rm` in the swarm would remove it there, and keep it from returning");
         } else if self.has_finished_global_task() {
             self.remarks.object(
                 self.options,
