@@ -58,11 +58,12 @@ pub(super) fn idle_restrictions(state: &State, spec: &ServiceSpec) -> Vec<String
         .keys()
         .chain(spec.task.process.labels.keys())
         .chain(of_networks);
-    let idle = names.filter(|it| is_meant_for_netd(it) && !it.starts_with("netd."));
+    let idle = names
+        .clone()
+        .filter(|it| is_meant_for_netd(it) && !it.starts_with("netd."));
     let lists = [policy::FROM, policy::TO, ServiceSpec::PORTS_FROM].into_iter();
-    let own = spec.labels.keys().chain(spec.task.process.labels.keys());
-    let misspelt = own.filter(|label| {
-        let restricts = ["rate", "limit", "from"]
+    let misspelt = names.filter(|label| {
+        let restricts = ["rate", "limit", "from", "low.", "polic"]
             .iter()
             .any(|it| label.contains(it));
         restricts && label.starts_with("netd.") && is_unknown(label)
@@ -115,5 +116,13 @@ mod tests {
             panic!("{:?}", warnings(&spec));
         };
         assert!(warning.starts_with("the label netd.polcy of web"));
+
+        spec.labels
+            .insert("netd.alow.form".to_owned(), "none".to_owned());
+        let idle = idle_restrictions(&State::default(), &spec);
+        assert!(
+            idle.concat()
+                .starts_with("netd.alow.form restricts nothing")
+        );
     }
 }
