@@ -46,6 +46,8 @@ pub enum Stance {
 impl Stance {
     /// The fault of a new holder until its hook has ended.
     pub const HOOK_RUNS: &str = "its hook is still running";
+    /// The reason, before a fault, of the last holder of a removed address.
+    pub const UNRELEASED: &str = "the cloud may still route the address to it: ";
     /// The reason, before the holder's name, of a node that takes no part in a failover.
     pub const OTHER_SETTINGS: &str = "its address_hook or ingress_from is not that of";
 }

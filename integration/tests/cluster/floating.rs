@@ -127,22 +127,25 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
         })
     };
 
-    run(&lab, "move n2")?;
-    go_on(&lab, &["n2"])?;
-    last_call("take")?;
-    run(&lab, "netctl node update --availability drain n2")?;
-    go_on(&lab, &["n1"])?;
-    last_call("release")?;
     run(
         &lab,
-        "netctl node update --availability active n2; soon sh -c '! $netctl address ls --no-trunc | grep drained'",
+        "soon listed n1 n2; netctl node update --availability drain n1",
     )?;
-    wait_holders(&lab, &both, &["n1"])?;
+    go_on(&lab, &["n2"])?;
+    last_call("take")?;
+    run(
+        &lab,
+        "netctl node update --availability active n1; soon sh -c '! $netctl address ls --no-trunc | grep drained'",
+    )?;
+    wait_holders(&lab, &both, &["n2"])?;
+    run(&lab, "move n1; soon listed n1 n2")?;
+    go_on(&lab, &["n1"])?;
+    last_call("release")?;
 
     lab.unplug("n1")?;
     go_on(&lab, &["n2"])?;
     lab.plug("n1")?;
-    run(&lab, "soon listed n2 n1; soon move n1")?;
+    run(&lab, "soon listed n2 '-.*n1:'; soon move n1")?;
     wait_holders(&lab, &both, &["n1"])?;
 
     // A standby without tasks leaves the addresses alone, although no holder answers it.
@@ -517,6 +520,10 @@ fn a_routed_address_stays_while_all_hooks_fail() -> Result<()> {
     wait_holders(&lab, &[address], &["n1", "n2"])?;
     run_in(&lab, &format!("ln -sf /bin/true {hook}"))?;
     wait_holders(&lab, &[address], &["n2"])?;
+    let script = format!(
+        "ln -sf /bin/false {hook}; netctl address rm {address} 2>&1 | grep 'n2: the cloud may still route.* release '"
+    );
+    run_in(&lab, &script)?;
     lab.down()
 }
 

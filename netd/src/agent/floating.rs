@@ -106,7 +106,7 @@ pub(super) async fn run(
         }
         drop((gossip, topology));
         sleep(PAUSE).await;
-        let is_busy = !now.addresses.is_empty();
+        let is_busy = !now.addresses.is_empty() || !holder.releasing.is_empty();
         let heard = async { snapshots.as_mut()?.changed().await.ok() };
         let changed = tokio::select! {
             changed = wanted.changed() => changed,
@@ -275,18 +275,22 @@ impl Holder {
             .iter()
             .flat_map(|it| it.entries())
             .map(|(key, ..)| key);
-        let gone = keys
-            .filter(|key| Claim::address(key).is_some_and(|it| !self.addresses.contains_key(&it)));
+        let removed = self.releasing.iter();
+        let removed = removed.filter_map(|(address, it)| Some((*address, it.1.last_claim()?)));
+        let held = self.addresses.iter();
+        let held = held.map(|(address, it)| (*address, it.claim().clone()));
+        let claims = BTreeMap::from_iter(removed.chain(held));
+        let gone =
+            keys.filter(|key| Claim::address(key).is_some_and(|it| !claims.contains_key(&it)));
         let mut changes: Vec<_> = gone.map(|key| (key.to_owned(), None)).collect();
         let offer = self
             .offer
             .as_ref()
             .filter(|_| !self.addresses.is_empty())
             .map(Offer::encode);
-        let claims = self
-            .addresses
+        let claims = claims
             .iter()
-            .map(|(address, it)| (Claim::key(*address), Some(it.claim().encode())));
+            .map(|(address, it)| (Claim::key(*address), Some(it.encode())));
         let records = claims.chain([(Offer::KEY.to_owned(), offer)]);
         changes.extend(
             records.filter(|(key, body)| table.and_then(|it| it.get(key)) != body.as_ref()),

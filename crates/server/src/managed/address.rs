@@ -452,7 +452,14 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<Accepted, Ref
     let (manager, address) = (agent.manager()?, read(name)?);
     let stranger = Claims::of(agent, address).stranger().map(str::to_owned);
     withdraw(agent, address).await?;
-    let (id, unconfirmed) = (address.to_string(), Claims::of(agent, address).last_holders);
+    let has_ended = |it: &Claims| {
+        !it.unreleased
+            .iter()
+            .any(|it| it.ends_with(Stance::HOOK_RUNS))
+    };
+    let claims = Claims::wait(agent, address, has_ended).await;
+    let (id, unconfirmed, mut warnings) =
+        (address.to_string(), claims.last_holders, claims.unreleased);
     let silent = Vec::from_iter(
         manager
             .state()
@@ -462,7 +469,7 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<Accepted, Ref
             .chain(stranger),
     )
     .join(", ");
-    let warnings = Vec::from_iter((!silent.is_empty()).then(|| {
+    warnings.extend((!silent.is_empty()).then(|| {
         format!(
             "nodes that are down or silent may keep the address until managers reach them: {silent}"
         )
@@ -528,7 +535,10 @@ fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> 
         faults: claims.faults(true),
     };
     wire.notes.extend(claims.unequal_settings());
-    let lost = claims.lost_holders().filter(|_| stored.is_on_all);
+    let is_vacant = claims.holders().next().is_none();
+    let lost = claims
+        .lost_holders()
+        .filter(|_| stored.is_on_all || is_vacant);
     wire.notes
         .extend(lost.map(|it| format!("{it}: it does not answer, and may still have the address")));
     for (node, claim) in &claims.alive {

@@ -69,7 +69,7 @@ pub(super) struct Address {
     announced: Instant,
     hook: Option<Hook>,
     /// The remaining calls of the hook after the loss of a node, and the time of the last one.
-    hook_calls: (u32, Instant),
+    hook_calls: (u64, Instant),
 }
 
 impl Address {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use gossip::floating::Stance;
+use gossip::floating::{Claim, Stance};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 use tokio::sync::watch;
@@ -35,6 +35,8 @@ struct Outcome {
     failures: u32,
     /// The error of the last one.
     fault: String,
+    /// Why the last `release` has not succeeded.
+    unreleased: Option<String>,
 }
 
 impl Hook {
@@ -70,9 +72,23 @@ impl Hook {
 
     /// Has `release` run once, if the address was taken.
     pub(super) fn release(&self) {
-        let is_inherited = self.outcome.send_replace(Outcome::default()).is_inherited;
-        self.is_held
-            .send_if_modified(|it| std::mem::take(it) || is_inherited);
+        let is_due = *self.is_held.borrow() || self.outcome.borrow().is_inherited;
+        self.outcome.send_replace(Outcome {
+            unreleased: is_due.then(|| Stance::HOOK_RUNS.to_owned()),
+            ..Outcome::default()
+        });
+        if is_due {
+            self.is_held.send_replace(false);
+        }
+    }
+
+    /// The claim for a removed address, until `release` has succeeded.
+    pub(super) fn last_claim(&self) -> Option<Claim> {
+        let fault = self.outcome.borrow().unreleased.clone()?;
+        Some(Claim {
+            term: 0,
+            stance: Stance::Unfit(format!("{}{fault}", Stance::UNRELEASED)),
+        })
     }
 
     /// The error of the last call; empty after a success.
@@ -133,6 +149,8 @@ async fn follow(
                 };
                 it.fault = fault.unwrap_or_default();
             });
+        } else {
+            report.send_modify(|it| it.unreleased = fault);
         }
     }
 }

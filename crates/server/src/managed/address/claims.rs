@@ -28,6 +28,8 @@ pub(super) struct Claims {
     pub(super) alive: Vec<(String, Claim)>,
     /// The nodes whose last word is that they hold it, alive or not.
     pub(super) last_holders: Vec<String>,
+    /// After its removal, a sentence for each holder whose hook has not released it.
+    pub(super) unreleased: Vec<String>,
     /// The offers of the live nodes that have the address or could take it.
     offers: BTreeMap<String, Offer>,
     /// Those of the other live nodes.
@@ -64,7 +66,13 @@ impl Claims {
             ..Self::default()
         };
         for (name, table) in snapshot.tables.iter() {
-            let claim = Claim::read(table, &Claim::key(address));
+            let mut claim = Claim::read(table, &Claim::key(address));
+            if let Some(Stance::Unfit(reason)) = claim.as_ref().map(|it| &it.stance)
+                && reason.starts_with(Stance::UNRELEASED)
+            {
+                claims.unreleased.push(format!("{name}: {reason}"));
+                claim = None;
+            }
             claims.highest_term = claims
                 .highest_term
                 .max(claim.as_ref().map_or(0, |it| it.term));

@@ -7,7 +7,7 @@ use model::edge::Floating;
 use tokio::time::Instant;
 
 use super::{Address, REMINDER, RETRY, WARM_UP};
-use crate::agent::floating::hook::Hook;
+use crate::agent::floating::hook::{self, Hook};
 use crate::agent::floating::nodes::has_heir;
 use crate::agent::floating::round::Round;
 
@@ -17,8 +17,8 @@ const SHORT_LEASE: u32 = 10;
 pub(in crate::agent::floating) const LONG_LEASE: u32 = 600;
 /// Announcements in consecutive ticks, after a change and in each [`REMINDER`].
 const ANNOUNCEMENTS: u32 = 5;
-/// Calls of the hook, one in each [`RETRY`], by which the stronger side undoes that of a node that is cut off.
-const RECLAIMS: u32 = 10;
+/// Calls of the hook, one in each [`RETRY`], by which the stronger side undoes that of a lost node, however late it ends.
+const RECLAIMS: u64 = hook::TIMEOUT.as_secs() / RETRY.as_secs() + 2;
 
 impl Address {
     pub(super) async fn hold(
@@ -64,7 +64,7 @@ impl Address {
             .filter(|_| is_new || self.known_since.elapsed() >= WARM_UP)
         {
             let (left, last) = &mut self.hook_calls;
-            if has_shrunk {
+            if has_shrunk || (is_new && round.nodes.has_lost()) {
                 *left = RECLAIMS;
             }
             let is_due = self.announced == now || (*left > 0 && now - *last >= RETRY);
