@@ -385,6 +385,16 @@ eventually prints '?*' swarm service ps -q sick
 refuses 'not all of its tasks are healthy' migrate move sick
 swarm service rm sick >/dev/null
 
+# An undo would not find the image, and a deploy would take that of the other service.
+for node in n1 n2; do
+    on swarm/$node commit "$(on swarm/$node create --network none web:1)" twin:1 >&2
+    start twin-$node --constraint node.hostname==$node twin:1
+    eventually in_swarm $node twin-$node true
+done
+swarm rmi -f twin:1 >&2
+refuses 'has lost the name twin:1 on n1*twin-n2 runs another image' migrate move twin-n1
+swarm service rm twin-n1 twin-n2 >/dev/null
+
 # A deploy of the unchanged file replaces no task, and leaves the way back. The manager's copy of the image is outdated.
 cat >same.yml <<END
 version: "3.9"

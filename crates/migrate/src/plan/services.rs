@@ -421,12 +421,29 @@ impl Check<'_> {
         let (survey, service) = (self.survey, self.service);
         let name = text(&spec::container(&service.spec)["Image"]);
         let ids = BTreeSet::from_iter(survey.tasks(&service.id).map(|(_, it)| &it.image_id));
-        if !name.contains("sha256:")
-            && survey
-                .tasks(&service.id)
-                .any(|(_, it)| it.image == it.image_id)
-        {
-            self.note(format!("its tasks run an older image than dockerd's {name}: netd gets theirs, but after a failed move the swarm would not start that"));
+        let mut tasks = survey
+            .tasks(&service.id)
+            .filter(|_| !name.contains("sha256:"));
+        if let Some((machine, task)) = tasks.find(|(_, it)| it.image == it.image_id) {
+            let reason = format!(
+                "its image has lost the name {name} on {}, so after a failed move the swarm would start another or none: run `docker tag {} {name}` there, or `docker service update --force`",
+                machine.node.name, task.image_id
+            );
+            self.remarks.object(self.options, "images", reason);
+        }
+        let is_namesake = |other: &&Object| {
+            spec::container(&other.spec)["Image"] == name
+                && !name.contains('@')
+                && survey
+                    .tasks(&other.id)
+                    .any(|it| !ids.is_empty() && !ids.contains(&it.1.image_id))
+        };
+        if let Some(other) = survey.services.iter().find(is_namesake) {
+            let reason = format!(
+                "{} runs another image as {name}, and a deploy to netd would give both the same: give one of them another tag",
+                other.name()
+            );
+            self.remarks.object(self.options, "images", reason);
         }
         if ids.len() > 1 && !name.contains('@') {
             self.block(format!("its tasks run different images as {name}: load one on all nodes, and run `docker service update --force`"));
