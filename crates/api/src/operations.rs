@@ -261,8 +261,8 @@ macro_rules! operations {
         fn move_address(path name: &'a str, text node: &'a str) -> json FloatingAddress = POST "/addresses/{name}/move" Slow;
         /// Changes a floating address.
         fn update_address(path name: &'a str, json update: &'a AddressUpdate) -> json FloatingAddress = POST "/addresses/{name}/update" Slow;
-        /// Removes a floating address.
-        fn remove_address(path name: &'a str) -> json Accepted = POST "/addresses/{name}/remove" Usual;
+        /// Removes a floating address, and waits for the hook of its holder.
+        fn remove_address(path name: &'a str) -> json Accepted = POST "/addresses/{name}/remove" Slow;
         /// The clients that published ports ignore.
         fn blocks() -> json Vec<Block> = GET "/blocks" Usual;
         /// Blocks clients, and ends their connections.

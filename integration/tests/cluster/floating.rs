@@ -88,7 +88,7 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
     let prelude = format!(
         r#"BOTH="{} {}"
         fails() {{ text=$1; shift; not "$@" 2>failure; cat failure >&2; grep -q "$text" failure; }}
-        listed() {{ netctl address ls | grep -c "$1  *$2" | grep 2; }}
+        listed() {{ netctl address ls --no-trunc | grep -c "$1  *$2" | grep 2; }}
         move() {{ for address in $BOTH; do netctl address move $address $1; done; }}
         "#,
         both[0], both[1]
@@ -145,7 +145,10 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
     lab.unplug("n1")?;
     go_on(&lab, &["n2"])?;
     lab.plug("n1")?;
-    run(&lab, "soon listed n2 '-.*n1:'; soon move n1")?;
+    run(
+        &lab,
+        "soon listed n2 '-.*n1: its address_hook'; soon move n1",
+    )?;
     wait_holders(&lab, &both, &["n1"])?;
 
     // A standby without tasks leaves the addresses alone, although no holder answers it.
@@ -505,7 +508,7 @@ fn a_routed_address_stays_while_all_hooks_fail() -> Result<()> {
             vec![format!("--address-hook={}", hook.display())],
         );
     }
-    let lab = Lab::started(spec)?;
+    let mut lab = Lab::started(spec)?;
     let [address, _] = lab.underlay().host(50);
     let hook = hook.display();
     let script = format!(
@@ -517,6 +520,14 @@ fn a_routed_address_stays_while_all_hooks_fail() -> Result<()> {
         "#
     );
     run_in(&lab, &script)?;
+    wait_holders(&lab, &[address], &["n1", "n2"])?;
+    // A restart is no `take`.
+    lab.kill("n2")?;
+    lab.start("n2")?;
+    run_in(
+        &lab,
+        "soon sh -c '$netctl address ls --no-trunc | grep \"n2: .* take \"'",
+    )?;
     wait_holders(&lab, &[address], &["n1", "n2"])?;
     run_in(&lab, &format!("ln -sf /bin/true {hook}"))?;
     wait_holders(&lab, &[address], &["n2"])?;

@@ -254,7 +254,7 @@ impl Holder {
             .addresses
             .extract_if(.., |it, _| !wanted.addresses.contains_key(it));
         self.releasing
-            .retain(|_, it| it.0.elapsed() < hook::TIMEOUT);
+            .retain(|_, it| it.0.elapsed() < 2 * hook::TIMEOUT);
         self.releasing.extend(
             removed.filter_map(|(address, it)| Some((address, (Instant::now(), it.remove()?)))),
         );

@@ -63,7 +63,7 @@ pub(super) fn idle_restrictions(state: &State, spec: &ServiceSpec) -> Vec<String
         .filter(|it| is_meant_for_netd(it) && !it.starts_with("netd."));
     let lists = [policy::FROM, policy::TO, ServiceSpec::PORTS_FROM].into_iter();
     let misspelt = names.filter(|label| {
-        let restricts = ["rate", "limit", "from", "low.", "polic"]
+        let restricts = ["rate", "limit", "from", "form", "low.", "polic"]
             .iter()
             .any(|it| label.contains(it));
         restricts && label.starts_with("netd.") && is_unknown(label)

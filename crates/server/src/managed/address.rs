@@ -452,12 +452,7 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<Accepted, Ref
     let (manager, address) = (agent.manager()?, read(name)?);
     let stranger = Claims::of(agent, address).stranger().map(str::to_owned);
     withdraw(agent, address).await?;
-    let has_ended = |it: &Claims| {
-        !it.unreleased
-            .iter()
-            .any(|it| it.ends_with(Stance::HOOK_RUNS))
-    };
-    let claims = Claims::wait(agent, address, has_ended).await;
+    let claims = Claims::wait(agent, address, |it| !it.awaits_release()).await;
     let (id, unconfirmed, mut warnings) =
         (address.to_string(), claims.last_holders, claims.unreleased);
     let silent = Vec::from_iter(

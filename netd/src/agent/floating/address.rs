@@ -81,7 +81,7 @@ impl Address {
             claim: Claim {
                 term: is_leased.into(),
                 stance: if is_leased {
-                    Stance::Holder(String::new())
+                    Stance::Holder(hook.as_ref().map(Hook::fault).unwrap_or_default())
                 } else {
                     Stance::Standby
                 },

@@ -1,13 +1,13 @@
 //! The operator's program that tells a cloud where a floating address is: `HOOK take|release ADDRESS`.
 
+use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
 use gossip::floating::{Claim, Stance};
-use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
@@ -155,29 +155,29 @@ async fn follow(
     }
 }
 
-/// Kills a call that has not ended, with the programs that it has started.
-struct Group(Option<Pid>);
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        // It may have ended just now.
-        let _ = self.0.map(|it| kill_process_group(it, Signal::KILL));
-    }
+/// Starts the leader of a process group, which kills it when its input closes: at its drop, and however netd ends.
+fn start_group() -> io::Result<Child> {
+    Command::new("/bin/sh")
+        .args(["-c", "read -r _; kill -KILL 0"])
+        .stdin(Stdio::piped())
+        .process_group(0)
+        .spawn()
 }
 
 async fn call(program: &Path, verb: &str, address: IpAddr) -> Result<(), String> {
+    let mut leader = start_group().map_err(|it| format!("start /bin/sh: {it}"))?;
     let mut command = Command::new(program);
     command
         .args([verb, &address.to_string()])
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
-        .process_group(0);
+        .process_group(leader.id().unwrap_or_default().cast_signed());
     let child = command.spawn().map_err(|it| it.to_string())?;
-    let mut group = Group(child.id().and_then(|it| Pid::from_raw(it.cast_signed())));
     let output = timeout(TIMEOUT, child.wait_with_output()).await;
-    group.0.take_if(|_| output.is_ok());
     let output = output.map_err(|_| format!("no end after {} s", TIMEOUT.as_secs()))?;
+    // Programs that the call has left in the background stay.
+    drop(leader.kill().await);
     let output = output.map_err(|it| it.to_string())?;
     if output.status.success() {
         return Ok(());
@@ -191,6 +191,17 @@ async fn call(program: &Path, verb: &str, address: IpAddr) -> Result<(), String>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_call_ends_with_the_pipe_of_its_daemon() {
+        use std::os::unix::process::ExitStatusExt as _;
+
+        let leader = start_group().unwrap();
+        let group = leader.id().unwrap().cast_signed();
+        let call = Command::new("sleep").arg("60").process_group(group).spawn();
+        drop(leader);
+        assert_eq!(call.unwrap().wait().await.unwrap().signal(), Some(9));
+    }
 
     #[tokio::test]
     async fn a_restart_is_no_success() {

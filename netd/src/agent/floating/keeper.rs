@@ -27,6 +27,8 @@ use super::address::LONG_LEASE;
 const TAKEOVER: Duration = Duration::from_secs(4);
 /// Time for which a standby has to run before it is left an address: that of its start, and of a restart here.
 const RETURN: Duration = Duration::from_secs(5);
+/// Interval of the releases of an address that no standby takes.
+const OFFER: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The other nodes that could take the addresses of this one.
@@ -200,7 +202,7 @@ impl Orders {
     async fn hand_over(&self, host: &mut Host) -> Result<()> {
         let end = Instant::now() + Duration::from_secs(LONG_LEASE.into());
         let (mut held, mut before) = (self.standbys.of_addresses.clone(), BTreeMap::new());
-        let mut released = Vec::new();
+        let (mut released, mut offered) = (Vec::new(), BTreeMap::<_, Instant>::new());
         loop {
             host.observe().await?;
             let leased = host.leased();
@@ -217,11 +219,17 @@ impl Orders {
             }
             let is_back =
                 |node: &NodeName| [&before, &now].iter().all(|it| it.get(node) == Some(&true));
-            for (address, standbys) in &mut held {
-                // Each has one chance.
-                if standbys.extract_if(.., is_back).count() > 0 {
+            for (address, standbys) in &held {
+                let is_due = match offered.get(address) {
+                    Some(it) if Instant::now() < *it + OFFER => {
+                        matches!(owner(*address).await, Ok(Some(_)))
+                    }
+                    _ => standbys.iter().any(is_back),
+                };
+                if is_due {
                     host.release(*address).await?;
                     released.push(*address);
+                    offered.insert(*address, Instant::now());
                 }
             }
             before = now;

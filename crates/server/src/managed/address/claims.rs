@@ -66,11 +66,18 @@ impl Claims {
             ..Self::default()
         };
         for (name, table) in snapshot.tables.iter() {
+            let presence = snapshot.liveness.get(name).map(|it| it.presence);
+            let is_alive = *name == own || presence == Some(Presence::Alive);
             let mut claim = Claim::read(table, &Claim::key(address));
             if let Some(Stance::Unfit(reason)) = claim.as_ref().map(|it| &it.stance)
                 && reason.starts_with(Stance::UNRELEASED)
             {
-                claims.unreleased.push(format!("{name}: {reason}"));
+                let state = if is_alive {
+                    ""
+                } else {
+                    ", and it does not answer"
+                };
+                claims.unreleased.push(format!("{name}: {reason}{state}"));
                 claim = None;
             }
             claims.highest_term = claims
@@ -82,8 +89,7 @@ impl Claims {
                     .filter(|it| it.is_holder())
                     .map(|_| name.to_string()),
             );
-            let presence = snapshot.liveness.get(name).map(|it| it.presence);
-            if *name == own || presence == Some(Presence::Alive) {
+            if is_alive {
                 claims.is_complete &= claim.is_some();
                 let offers = if claim.as_ref().is_some_and(may_hold) {
                     &mut claims.offers
@@ -105,9 +111,8 @@ impl Claims {
         let end = Instant::now() + HOLDER_TIMEOUT;
         loop {
             let claims = Self::of(agent, address);
-            if is_done(&claims)
-                || Instant::now() >= end + HOOK_TIMEOUT * claims.awaits_hook().into()
-            {
+            let has_hook = claims.awaits_hook() || claims.awaits_release();
+            if is_done(&claims) || Instant::now() >= end + HOOK_TIMEOUT * has_hook.into() {
                 return claims;
             }
             sleep(POLL_INTERVAL).await;
@@ -202,6 +207,12 @@ impl Claims {
     pub(super) fn awaits_hook(&self) -> bool {
         self.holders()
             .any(|it| matches!(&it.stance, Stance::Holder(text) if text == Stance::HOOK_RUNS))
+    }
+
+    pub(super) fn awaits_release(&self) -> bool {
+        self.unreleased
+            .iter()
+            .any(|it| it.ends_with(Stance::HOOK_RUNS))
     }
 
     /// Fails if the holder has a fault, with which clients may not reach it.
