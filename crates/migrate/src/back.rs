@@ -122,15 +122,6 @@ impl Migration {
                 self.park(survey, group).await?;
                 self.remove_guards(group).await?;
                 self.give_volumes(survey, group).await?;
-                let (now, mut remarks) = (self.survey().await?, Remarks::default());
-                for it in group
-                    .volumes()
-                    .iter()
-                    .filter(|it| it.had_files && !now.has_files(&it.node, &it.name))
-                {
-                    remarks.object(&self.options, &it.name, format!("volume {} on {} has lost its files: restore them into dockerd's volume", it.name, it.node));
-                }
-                refuse(remarks.blockers.into_iter().collect())?;
             }
             journal.enter(&self.netd, group, Phase::Resuming).await?;
         }
@@ -185,6 +176,7 @@ impl Migration {
 
     async fn give_volumes(&self, survey: &Survey, group: &Group) -> Result<()> {
         (self.report)(format!("{}: moving the volumes", group.name()));
+        self.hold_volumes(survey, group).await?;
         for VolumeCopy {
             node, source, name, ..
         } in group.volumes()
@@ -242,6 +234,7 @@ impl Migration {
 
     pub(crate) async fn resume(&self, survey: &Survey, group: &Group) -> Result<()> {
         let swarm = Side::Swarm(survey.manager());
+        self.check_files(group).await?;
         (self.report)(format!("{}: starting the swarm's tasks", group.name()));
         let is_switched = self
             .services(Side::Netd, group)
@@ -277,6 +270,28 @@ impl Migration {
             self.hand_ports_to(swarm, survey, group).await?;
         }
         Ok(())
+    }
+
+    async fn check_files(&self, group: &Group) -> Result<()> {
+        let expected = Vec::from_iter(group.volumes().into_iter().filter(|it| it.had_files));
+        if expected.is_empty() {
+            return Ok(());
+        }
+        let (now, mut remarks) = (self.survey().await?, Remarks::default());
+        for it in expected
+            .iter()
+            .filter(|it| !now.has_files(&it.node, &it.name))
+        {
+            remarks.object(
+                &self.options,
+                &it.name,
+                format!(
+                    "volume {} on {} has lost its files: restore them into dockerd's volume",
+                    it.name, it.node
+                ),
+            );
+        }
+        refuse(remarks.blockers.into_iter().collect())
     }
 
     async fn resume_specs(&self, survey: &Survey, group: &Group) -> Result<()> {

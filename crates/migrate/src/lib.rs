@@ -21,6 +21,7 @@ mod error;
 mod finish;
 mod forward;
 mod guards;
+mod holders;
 mod journal;
 mod listeners;
 #[cfg(target_os = "linux")]

@@ -120,8 +120,24 @@ fn unplaced<'a>(
     members.into_iter().filter_map(place).collect()
 }
 
+/// The swarm's other tasks that wait for room or for their restart, on each node that they may take.
+fn waiters<'a>(survey: &'a Survey, group: &Group) -> Vec<(&'a str, &'a Object)> {
+    let all = survey.unhealthy.iter().filter(|it| !group.has(it));
+    let all = all
+        .filter_map(|it| survey.service(it))
+        .filter(|it| reserved(it) != [0; 2]);
+    let places = |service: &'a Object| {
+        let nodes = survey.members().filter(move |(node, _)| {
+            spec::allows(&service.spec, node)
+                && fits(amounts(&node.description["Resources"]), service)
+        });
+        nodes.map(move |it| (&*it.1.node.name, service))
+    };
+    all.flat_map(places).collect()
+}
+
 impl Migration {
-    /// Adds an obstacle for each service of a group for which a cluster has no room.
+    /// Adds an obstacle for each service of a group for which a cluster has no room, or the swarm none in an undo.
     pub(crate) async fn check_room(
         &self,
         side: Side<'_>,
@@ -137,28 +153,25 @@ impl Migration {
             return Ok(());
         }
         let tasks = self.netd.tasks().await?;
-        let (cluster, others) = match side {
-            Side::Netd => {
-                let live = tasks.iter().filter(|it| it.desired_state == "running");
-                (
-                    "netd",
-                    Vec::from_iter(
-                        live.filter_map(|it| Some((&*it.node, survey.own(&it.service)?))),
-                    ),
-                )
+        let (waiters, swarm) = (waiters(survey, group), Side::Swarm(survey.manager()));
+        if matches!(side, Side::Netd) {
+            let live = tasks.iter().filter(|it| it.desired_state == "running");
+            let others =
+                Vec::from_iter(live.filter_map(|it| Some((&*it.node, survey.own(&it.service)?))));
+            for (name, nodes) in unplaced(side, survey, group, &others) {
+                remarks.object(&self.options, "room", format!("netd has no room for the reservations of {name} on {nodes}: make them active, or give its other services there a constraint"));
             }
-            Side::Swarm(_) => {
-                let live = survey.containers().filter(|it| it.1.runs());
-                (
-                    "the swarm",
-                    Vec::from_iter(live.filter_map(|(machine, it)| {
-                        Some((&*machine.node.name, survey.service(it.service()?)?))
-                    })),
-                )
+            if !group.stops_first || waiters.is_empty() {
+                return Ok(());
             }
-        };
-        for (name, nodes) in unplaced(side, survey, group, &others) {
-            remarks.object(&self.options, "room", format!("{cluster} has no room for the reservations of {name} on {nodes}: make them active, or give its other services there a constraint"));
+        }
+        let live = survey.containers().filter(|it| it.1.runs());
+        let live = live.filter_map(|(machine, it)| {
+            Some((&*machine.node.name, survey.service(it.service()?)?))
+        });
+        let others = Vec::from_iter(live.chain(waiters));
+        for (name, nodes) in unplaced(swarm, survey, group, &others) {
+            remarks.object(&self.options, "room", format!("the swarm has no room for the reservations of {name} on {nodes} in a return: make them active, or give its other services there a constraint, also those that wait"));
         }
         Ok(())
     }

@@ -1,7 +1,6 @@
 //! The steps that both directions share: changing services, switching their ports, and waiting for tasks.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use api::cluster::Node;
@@ -13,9 +12,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::engine::Call;
-use crate::error::{Error, Result, found, refuse};
+use crate::error::{Error, Result, refuse};
 use crate::journal::Group;
-use crate::objects::{Container, MountPoint, Object, is_unnamed, items, text};
+use crate::objects::{Container, Object, items, text};
 use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;
@@ -278,89 +277,4 @@ impl Migration {
         })
         .await
     }
-
-    /// The swarm deletes logs with their task, and unnamed volumes unless another container has them. A prune spares that one's image, too.
-    async fn keep_files(&self, machine: &Machine, services: &[Object]) -> Result<()> {
-        let all: Vec<Container> = self
-            .dockerd(&machine.node, Call::get("/containers/json?all=1"))
-            .await?;
-        let mut tasks = all.clone();
-        tasks.retain(|it| {
-            services
-                .iter()
-                .any(|service| it.service() == Some(&service.id))
-        });
-        if !tasks.is_empty()
-            && let Some(path) = self
-                .on::<Option<PathBuf>>(&machine.node, Step::KeepLogs(tasks.clone()))
-                .await?
-        {
-            (self.report)(format!(
-                "{}: the logs of the swarm's tasks stay in {}",
-                machine.node.name,
-                path.display()
-            ));
-        }
-        let mut images = BTreeSet::new();
-        for task in &tasks {
-            let has_data =
-                |name: &str| task.runs() || machine.volume(name).is_some_and(|it| it.has_files);
-            let (unnamed, named): (Vec<_>, Vec<_>) = task
-                .volumes()
-                .filter(|it| has_data(&it.name))
-                .partition(|it| is_unnamed(&it.name));
-            let has_new_image = task.runs() && images.insert((task.service(), &task.image_id));
-            // Guards replace the second.
-            for (ending, mounts, is_needed) in
-                [("", unnamed, has_new_image), (".named", named, false)]
-            {
-                let name = format!("netd-migrate.{}{ending}", task.name());
-                if (is_needed || !mounts.is_empty()) && all.iter().all(|it| it.name() != name) {
-                    let spec = holder(task, &mounts);
-                    let call = Call::post(format!("/containers/create?name={name}"), spec);
-                    self.dockerd::<Value>(&machine.node, call).await?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Removes those containers, without their volumes.
-    pub(crate) async fn release_volumes(&self, group: &Group) -> Result<()> {
-        for machine in self.machines().await? {
-            for holder in machine.facts.containers.iter().filter(|it| {
-                it.labels
-                    .get(Container::HOLDER)
-                    .is_some_and(|id| group.has(id))
-            }) {
-                found(
-                    self.dockerd::<Value>(
-                        &machine.node,
-                        Call::delete(format!("/containers/{}", holder.id)),
-                    )
-                    .await,
-                )?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// A container that never starts, with the image and some volumes of a task.
-fn holder(task: &Container, volumes: &[&MountPoint]) -> Value {
-    let mount = |it: &MountPoint| {
-        if volumes
-            .iter()
-            .any(|kept| kept.destination == it.destination)
-        {
-            json!({"Type": "volume", "Source": it.name, "Target": it.destination, "VolumeOptions": {"NoCopy": true}})
-        } else {
-            // Otherwise each `VOLUME` of the image would get a new one.
-            json!({"Type": "tmpfs", "Target": it.destination})
-        }
-    };
-    json!({
-        "Image": task.image_id, "Entrypoint": ["/never-started"], "Labels": {Container::HOLDER: task.service()},
-        "HostConfig": {"Mounts": Vec::from_iter(task.mounts.iter().map(mount)), "NetworkMode": "none"},
-    })
 }

@@ -266,8 +266,11 @@ large app
 eventually in_swarm n2 app true
 create rival --reserve-memory "$most" --constraint node.hostname==n1 --stop-signal KILL web:1
 runs rival 1
-refuses 'netd has no room for the reservations of store on n1' migrate move large
+start waiter --reserve-memory "$most" --constraint node.hostname==n1 web:1
+eventually prints '?*' swarm service ps -q waiter
+refuses 'netd has no room for the reservations of store on n1*swarm has no room*store on n1' migrate move large
 netctl service rm rival >&2
+swarm service rm waiter >&2
 # dockerd cannot make a guard in place of a file.
 touch swarm/n2/volumes/store
 eventually refuses 'large runs in netd, but dockerd may still mount' migrate move large
@@ -279,6 +282,14 @@ DOCKER_API_VERSION=1.41 docker volume prune -f >&2
 migrate back large --ignore store >&2
 in_swarm n1 store ls /data/file >&2
 swarm service rm store app >/dev/null
+
+# So does the returned one of a job.
+start dump --mode replicated-job --constraint node.hostname==n1 --mount src=dumps,dst=/data web:1 touch /data/file
+eventually ls swarm/n1/volumes/dumps/_data/file
+eventually migrate move dump
+migrate back dump >&2
+refuses 'volume is in use' swarm volume rm dumps
+swarm service rm dump >/dev/null
 
 # A return would cut off a sender of the node.
 # A task on the network `host` sees the sockets of dockerd's proxies, and need not have those.
