@@ -165,7 +165,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         netctl service update -d --policy audit --allow-from-add probe:80 shop_api
         shows 'shop_api.* now admit probe too' netctl network update --allow-from-add probe shop_app
         shows 'also admits .*probe' netctl service create -d --name shut --replicas 0 --network shop_app --allow-from none --image web:1
-        netctl network update --allow-from-add none odd; shows 'odd loses the restriction' netctl network update --allow-from-rm none odd
+        netctl network update --allow-from-add api odd; shows 'odd loses the restriction' netctl network update --allow-from-rm api --allow-from-rm none odd
         shows '`probe` still allows' netctl service update -d --allow-from-rm probe:80 shop_api
         netctl service update -d --policy enforce --allow-from-add api shop_db
         netctl policy suggest shop | grep -A3 'db: # not under audit' | grep 'netd.allow.from: "api'

@@ -104,7 +104,14 @@ pub(crate) async fn update(
             (&change.allow_from_add, &change.allow_from_rm, Vec::new());
         if added.len() + removed.len() > 0 {
             let opened = command::change_network_clients(draft, id, |list| {
-                if added.is_empty() && *removed == ["none"] && list.is_some_and(|it| it == "none") {
+                let (ends, rules): (Vec<_>, Vec<_>) =
+                    removed.iter().cloned().partition(|it| it == "none");
+                if !ends.is_empty()
+                    && change_rules(ALLOW_FROM, list, (added, &rules), &mut Vec::new())
+                        .as_ref()
+                        .or(list)
+                        .is_some_and(|it| it == "none")
+                {
                     warnings.push(format!("network {name} loses the restriction {ALLOW_FROM}"));
                     return Some(String::new());
                 }
