@@ -71,14 +71,9 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
         return Ok(());
     }
     let directory = tempfile::tempdir()?;
-    let (hook, calls) = (
-        directory.path().join("hook"),
-        directory.path().join("calls"),
-    );
-    fs::write(
-        &hook,
-        format!("#!/bin/sh\necho \"$@\" >>{}\n", calls.display()),
-    )?;
+    let [hook, calls] = ["hook", "calls"].map(|it| directory.path().join(it));
+    let program = format!("#!/bin/sh\necho \"$@\" >>{}\n", calls.display());
+    fs::write(&hook, program)?;
     fs::set_permissions(&hook, fs::Permissions::from_mode(0o755))?;
     let mut spec = Spec::new(&Spec::unique_name("float"), 3);
     let options = vec!["--address-hook".to_owned(), hook.display().to_string()];
@@ -145,10 +140,7 @@ fn connections_to_an_address_survive_its_move_a_drain_a_partition_and_the_loss_o
     lab.unplug("n1")?;
     go_on(&lab, &["n2"])?;
     lab.plug("n1")?;
-    run(
-        &lab,
-        "soon listed n2 '-.*n1: its address_hook'; soon move n1",
-    )?;
+    run(&lab, "soon listed n2 '-.*n1: its address'; soon move n1")?;
     wait_holders(&lab, &both, &["n1"])?;
 
     // A standby without tasks leaves the addresses alone, although no holder answers it.

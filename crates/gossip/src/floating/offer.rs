@@ -53,7 +53,7 @@ pub enum Side {
     Stronger,
     /// Neither of the two: the fault may be theirs.
     Weaker,
-    /// They are a minority, and only the others have tasks.
+    /// They are no majority, and only the others have tasks.
     Idle,
 }
 
@@ -70,7 +70,7 @@ impl Side {
             *count += 1;
         }
         let lacks_tasks = lost.0 && !heard.0;
-        if lacks_tasks && heard.1 < lost.1 {
+        if lacks_tasks && heard.1 <= lost.1 {
             Self::Idle
         } else if !lacks_tasks && heard.1 > lost.1 {
             Self::Stronger
@@ -103,7 +103,7 @@ mod tests {
             let lacks_tasks = tasks != 0 && tasks & cut == 0;
             assert_eq!(
                 side(cut) == Side::Idle,
-                lacks_tasks && cut.count_ones() == 1
+                lacks_tasks && cut.count_ones() <= 2
             );
             assert_eq!(
                 side(cut) == Side::Stronger,

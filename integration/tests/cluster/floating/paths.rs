@@ -99,6 +99,33 @@ fn a_majority_without_tasks_leaves_an_address_to_the_other_side() -> Result<()> 
 }
 
 #[test]
+fn a_half_without_tasks_takes_no_address() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("half"), 2)
+    })?;
+    // The partition drops neighbour discovery, too.
+    let address = lab.underlay().host(50)[1];
+    let script = format!(
+        "netctl service create --name app --constraint node.hostname==n1 --publish 8080:80 sleep 600
+        netctl address create {address}; netctl address move {address} n1"
+    );
+    run_in(&lab, &script)?;
+    lab.partition(Some("n2"), None)?;
+    super::wait_finding(&lab, "n2", "it reaches no node with tasks")?;
+    let script = format!(
+        "for _ in $(seq 60); do ip -n {} address show to {address} | not grep inet; sleep 0.2; done",
+        lab.namespace("n2")
+    );
+    run_in(&lab, &script)?;
+    wait_holders(&lab, &[address], &["n1"])?;
+    lab.down()
+}
+
+#[test]
 fn commands_name_a_holder_that_answers_clients_but_no_manager() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
