@@ -154,6 +154,11 @@ pub fn freeze(groups: &[PathBuf], is_frozen: bool) -> io::Result<()> {
             if !file.exists() {
                 continue;
             }
+            // Two freezes at once may both stay incomplete while processes fork, so the first one ends first.
+            let mut attempts = 0..1000;
+            while is_frozen && has_worked && !is_quiescent(groups) && attempts.next().is_some() {
+                thread::sleep(Duration::from_millis(1));
+            }
             match fs::write(&file, if is_frozen { frozen } else { thawed }) {
                 Ok(()) => has_worked = true,
                 Err(refused) => error = refused,
@@ -412,5 +417,40 @@ mod tests {
             ..Limits::default()
         };
         assert!(limit(&groups, &cpu).is_err());
+    }
+
+    #[test]
+    fn a_freeze_reaches_all_processes_while_they_fork() {
+        let [own, mounts] = ["cgroup", "mountinfo"]
+            .map(|it| fs::read_to_string(format!("/proc/self/{it}")).unwrap());
+        let name = format!("forks-{}", std::process::id());
+        let groups = Vec::from_iter(
+            parents(&own, &mounts, &["freezer"])
+                .iter()
+                .map(|it| it.join(&name)),
+        );
+        for group in &groups {
+            fs::create_dir_all(group).unwrap();
+        }
+        let script = "for it; do echo $$ >$it/cgroup.procs; done; echo
+            for _ in 1 2; do while :; do (:); sleep 0.001; done & done; wait";
+        let mut shell = std::process::Command::new("sh");
+        let shell = shell.args(["-c", script, "sh"]).args(&groups);
+        let mut shell = shell.stdout(std::process::Stdio::piped()).spawn().unwrap();
+        io::Read::read_exact(shell.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+        let is_complete = (0..200).all(|_| {
+            freeze(&groups, true).unwrap();
+            let has_ended = (0..5000).any(|_| {
+                thread::sleep(Duration::from_millis(1));
+                is_quiescent(&groups)
+            });
+            freeze(&groups, false).unwrap();
+            thread::sleep(Duration::from_millis(1));
+            has_ended
+        });
+        kill(&groups).unwrap();
+        shell.wait().unwrap();
+        remove(&groups).unwrap();
+        assert!(is_complete);
     }
 }
