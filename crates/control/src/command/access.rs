@@ -394,8 +394,7 @@ pub fn changes_access(old: &ServiceSpec, new: &ServiceSpec) -> bool {
 fn copy_rules(own: &str, old: &str, new: &str) -> String {
     let [own, old, new] = [own, old, new].map(|list| {
         Vec::from_iter(
-            list.split(',')
-                .map(str::trim)
+            list.split([',', ' ', '\n', '\t'])
                 .filter(|it| !["", "none"].contains(it)),
         )
     });

@@ -147,7 +147,7 @@ pub fn change_network_clients(
 }
 
 /// Gives the `next` list of a network to the saved revision of its stack, unless the last deploy has changed that network.
-/// A rollback does not keep off a list that both its releases have: it needs `force` then.
+/// The revision keeps a list that is removed, and a rollback then needs `force`.
 fn keep_in_rollback(draft: &mut Draft, id: Id, next: &NetworkSpec) {
     let is_lifted =
         draft.format() >= super::stack::HOLDS_SINCE && !next.driver_options.contains_key(FROM);

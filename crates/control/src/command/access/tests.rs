@@ -244,7 +244,7 @@ fn a_port_that_refuses_clients_whom_no_command_has_named_is_warned_of() {
 #[test]
 fn an_earlier_release_gets_the_changed_rules_and_keeps_its_own() {
     let [mut earlier, old, new] =
-        ["api, backup", "next, backup", "next, job"].map(|it| service(&[(FROM, it)], &[0], &[]));
+        ["api backup", "next, backup", "next, job"].map(|it| service(&[(FROM, it)], &[0], &[]));
     copy_restrictions(&mut earlier, &old, &new);
     assert_eq!(earlier.labels[FROM], "api, job");
 }
