@@ -2,12 +2,13 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 use integration::lab::demo::{self, NETWORK, PROBE};
 use integration::lab::topology::{Service, Topology};
 use integration::lab::{Lab, Spec};
-use integration::{command, netns};
+use integration::{command, netns, wait};
 
 pub(crate) use integration::resolver::{A, AAAA, Answer, RESOLVER, TIMEOUT, ask, query, read};
 
@@ -34,6 +35,12 @@ impl TestLab {
         lab.write_topology(&topology)?;
         lab.start_all()?;
         Ok(Self { lab, topology })
+    }
+
+    /// Waits until a node's holder has the sockets and the names, which it gets shortly after netd is ready.
+    pub(crate) fn wait_holder(&self, node: &str) -> Result<()> {
+        let names = PathBuf::from(format!("/run/netd/{}.saved", self.lab.namespace(node)));
+        wait::until(TIMEOUT, "the saved names", || names.exists())
     }
 
     /// Runs in the probe task.

@@ -106,9 +106,10 @@ fn connected_dns_socket_survives_a_restart() -> Result<()> {
         ensure!(read(&asked, &room[..length])? == found(&["10.0.1.2"]));
         Ok(())
     };
-    ask()?;
-    bench.lab.kill("n1")?;
     let goes_on = || wait::until(TIMEOUT, "names are answered", || ask().is_ok());
+    goes_on()?;
+    bench.wait_holder("n1")?;
+    bench.lab.kill("n1")?;
     goes_on()?;
     bench.lab.start("n1")?;
     goes_on()?;

@@ -27,6 +27,7 @@ fn dns_works_while_netd_restarts() -> Result<()> {
     wait::until(wait::scaled(TIMEOUT), "one on each node", || {
         holders(&lab).is_ok_and(|found| found.len() == nodes.len())
     })?;
+    bench.wait_holder(&node)?;
     for is_killed in [true, false] {
         if is_killed {
             bench.lab.kill(&node)?;

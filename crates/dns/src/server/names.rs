@@ -165,7 +165,7 @@ impl Names {
             }
         }
         if has_changed {
-            self.holder.remember(Arc::clone(current));
+            self.holder.remember(self.node.clone(), Arc::clone(current));
         }
     }
 

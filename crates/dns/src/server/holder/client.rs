@@ -55,8 +55,8 @@ pub(crate) struct Client {
 enum HolderCommand {
     Hold(PathBuf, ResolverSockets),
     Release(PathBuf),
-    /// These names are in force.
-    Remember(Arc<Index>),
+    /// These names are in force, and the node has this one.
+    Remember(NodeName, Arc<Index>),
 }
 
 impl Client {
@@ -111,8 +111,8 @@ impl Client {
     }
 
     /// Has these names answered while netd is away.
-    pub(crate) fn remember(&self, names: Arc<Index>) {
-        self.submit(HolderCommand::Remember(names));
+    pub(crate) fn remember(&self, node: NodeName, names: Arc<Index>) {
+        self.submit(HolderCommand::Remember(node, names));
     }
 
     /// Releases inherited sockets that are still unclaimed.
@@ -166,7 +166,10 @@ impl Keeper {
                     self.send(|holder| message::release(holder, &namespace));
                     self.held.take(&namespace);
                 }
-                Ok(HolderCommand::Remember(names)) => self.unsaved = Some(names),
+                Ok(HolderCommand::Remember(node, names)) => {
+                    self.saved.take_if(|_| node != self.node);
+                    (self.node, self.unsaved) = (node, Some(names));
+                }
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
