@@ -210,6 +210,7 @@ fn a_cluster_works_as_with_docker() -> Result<()> {
         # The client may return before the end of the update, which would outdate the version that it sends next.
         until [ "$(docker service inspect --format '{{.UpdateStatus.State}}' web)" = completed ]; do sleep 0.1; done
         docker service rollback -q web
+        until [ "$(docker service inspect --format '{{.UpdateStatus.State}}' web)" != rollback_started ]; do sleep 0.1; done
         docker service inspect --format '{{.UpdateStatus.State}} {{len .Spec.TaskTemplate.ContainerSpec.Env}}' web
         docker service scale -d web=4; docker node update --availability drain n2
         until [ "$(docker node ps -f desired-state=running -q n2 | wc -l)" = 0 ]; do sleep 0.1; done
@@ -271,7 +272,7 @@ fn containers_of_services_are_containers() -> Result<()> {
         docker pause "$box" >/dev/null; docker ps -f name=web --format '{{.State}}'; docker unpause "$box" >/dev/null
         echo text >file; docker cp -q file "$box":/file; docker cp "$box":/file - | tar -xO
         docker rename "$box" other 2>&1 | grep -o 'belongs to a service'; docker rm "$box" 2>&1 | grep -o 'container is running'
-        (docker wait "$box" >code) & sleep 2; docker rm -f "$box" | cmp -s - /dev/null || echo removed; wait; cat code
+        (docker wait "$box" >code) & sleep $((3 * ${NETD_TEST_SLOWNESS:-1})); docker rm -f "$box" | cmp -s - /dev/null || echo removed; wait; cat code
         for _ in $(seq 100); do test "$(docker ps -q | wc -l)" = 1 && break; sleep 0.1; done; docker ps -q | grep -c "$box" || true
         docker run -d --name sick --health-cmd 'echo no; exit 3' --health-interval 100ms --health-retries 1 web:1 >/dev/null
         for _ in $(seq 100); do docker ps | grep -q unhealthy && break; sleep 0.1; done

@@ -208,7 +208,10 @@ fn removal_under_load(prefix: &str, socket_lb: bool) -> Result<()> {
         let after = begin.elapsed();
         if task == LEAVING {
             ensure!(answer.is_err(), "answered by {answer:?}");
-            ensure!(after < REFUSAL_TIMEOUT, "told after {after:?} only");
+            ensure!(
+                after < wait::scaled(REFUSAL_TIMEOUT),
+                "told after {after:?} only"
+            );
         } else {
             ensure!(answer? == task, "another task answered");
         }

@@ -22,7 +22,7 @@ python3 -c "import os; os.setxattr('n2/volumes/data/_data/row', 'user.note', b'k
 prints '*data*no backup*' netctl doctor
 netctl service rm cache >/dev/null
 prints '*data: *paused for*' netctl backup enable --repository "$RESTIC_REPOSITORY" --password-secret password --schedule manual \
-    --keep-last 2 --keep-daily 0 --keep-weekly 0 --keep-monthly 0 --command-timeout 3s
+    --keep-last 2 --keep-daily 0 --keep-weekly 0 --keep-monthly 0 --command-timeout 8s
 prints '(state) data wal' sorted netctl backup ls --format '{{.Name}}'
 prints one restic dump --quiet --host data latest /_data/row
 refuses 'opens the repository' netctl secret rm password

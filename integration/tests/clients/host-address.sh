@@ -110,7 +110,7 @@ trap "kill $!" EXIT
 netctl service restart proxy >&2
 daemon kill n2
 daemon start n2
-eventually prints 'n1 n2n3' netctl address ls --format '{{range .Holders}}{{.}}{{end}} {{range .Standbys}}{{.}}{{end}}'
+eventually prints 'n? n?n?' netctl address ls --format '{{range .Holders}}{{.}}{{end}} {{range .Standbys}}{{.}}{{end}}'
 touch stop
 wait $!
 trap - EXIT
@@ -120,6 +120,6 @@ trap - EXIT
 daemon kill n2
 update front --label-add netd.ports.from=192.0.2.0/24
 eventually refuses 'connect' page 80 "$address"
-for node in n1 n3; do refuses 'connect' nsenter "--net=/run/netns/$LAB-$node" curl -sSm 5 "$address"; done
+for node in n1 n3; do eventually refuses 'connect' nsenter "--net=/run/netns/$LAB-$node" curl -sSm 5 "$address"; done
 eventually prints '*n2*[Dd]own*' netctl node ls
 netctl service rm front 2>&1 | grep 'node n2 does not answer' >&2

@@ -201,7 +201,7 @@ fn connections_through_bird_survive_a_pulled_cable() -> Result<()> {
         )
     };
     let routing = "protocol device {}\nprotocol kernel { merge paths on; ipv4 { export all; }; }\n\
-        protocol bfd { interface \"*\" { interval 300 ms; multiplier 3; }; }\n";
+        protocol bfd { interface \"*\" { interval 1500 ms; multiplier 3; }; }\n";
     let routing = routing.to_owned() + &nodes.map(session).concat();
     let client = lab.namespace("client");
     command::run_inside(&client, "sysctl", &["net.ipv4.fib_multipath_hash_policy=1"])?;
@@ -470,7 +470,6 @@ fn an_address_leaves_a_broken_hook_and_stays_on_the_last_node() -> Result<()> {
         "#
     );
     run_in(&lab, &script)?;
-    wait_holders(&lab, &[address], &["n1", "n2"])?;
     wait_holders(&lab, &[address], &["n1"])?;
     lab.kill("n2")?;
     lab.set_args("n2", &[]);

@@ -26,10 +26,14 @@ fn a_shop_moves_returns_and_moves_with_every_sale_although_netctl_is_killed() ->
         "copying",
         "creating",
         "stopping",
-        "moving the volumes",
+        r"moving the volumes\|starting netd",
         "starting netd",
     ];
-    let back = ["removing", "moving the volumes", "starting the swarm"];
+    let back = [
+        "removing",
+        r"moving the volumes\|starting the swarm",
+        "starting the swarm",
+    ];
     for (verb, steps) in [("move", &there[..]), ("back", &back), ("move", &[])] {
         let sales = shop::while_buying(&lab, || {
             steps

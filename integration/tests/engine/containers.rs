@@ -28,7 +28,8 @@ fn containers_and_tasks_are_shown_as_they_run() -> Result<()> {
             docker inspect -f '{{.Config.User}} {{.Path}} {{.Config.Healthcheck.Test}} {{.Config.Healthcheck.Interval}}' $it
             docker inspect -f '{{range .Config.Env}}{{println .}}{{end}}' $it | grep '^[AB]=' | xargs
         done
-        docker exec box sh -c 'echo $(id -u) $A $B; exit 3'; events -f container=box -f event=exec_die
+        docker exec box sh -c 'echo $(id -u) $A $B; exit 3'
+        soon 'events -f container=box -f event=exec_die | grep exec_die'
         touch note; docker cp -a -q note box:/; docker exec box stat -c %u /note
         docker top box -o pid,comm | awk '$2 == "COMMAND" || $2 == "sleep" {print $2}' | xargs
         docker update --cpu-shares 300 --memory 50m --memory-swap 60m box >/dev/null

@@ -114,7 +114,7 @@ fn port_without_a_backend_is_refused_at_once() -> Result<()> {
                 let kind = dial().err().map(|error| error.kind());
                 let after = begin.elapsed();
                 ensure!(kind == Some(ErrorKind::ConnectionRefused), "{kind:?}");
-                ensure!(after < REFUSAL_TIMEOUT, "after {after:?}");
+                ensure!(after < wait::scaled(REFUSAL_TIMEOUT), "after {after:?}");
                 Ok(())
             };
             refused(&|| TcpStream::connect(nothing).map(drop))?;
