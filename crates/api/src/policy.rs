@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use model::spec::policy::rule_texts;
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
@@ -128,10 +129,7 @@ pub fn change_rules(
     (added, removed): (&[String], &[String]),
     warnings: &mut Vec<String>,
 ) -> Option<String> {
-    let rules = stated
-        .into_iter()
-        .flat_map(|it| it.split([',', ' ', '\n', '\t']));
-    let mut rules: Vec<_> = rules.filter(|it| !["", "none"].contains(it)).collect();
+    let mut rules = Vec::from_iter(rule_texts(stated.map_or("", String::as_str)));
     let is_same = |one: &str, other: &str| {
         one.trim_end_matches("/tcp")
             .eq_ignore_ascii_case(other.trim_end_matches("/tcp"))

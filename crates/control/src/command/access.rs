@@ -4,7 +4,7 @@
 mod tests;
 
 use model::policy::{Clients, Peer, Rule, TaskPolicy};
-use model::spec::policy::{FROM, MODE, TO};
+use model::spec::policy::{FROM, MODE, TO, rule_texts};
 use model::spec::{NetworkSpec, PublishSpec, ServiceSpec};
 use model::{Id, NetworkName};
 
@@ -392,12 +392,7 @@ pub fn changes_access(old: &ServiceSpec, new: &ServiceSpec) -> bool {
 
 /// A release's `own` list with the rules that another one has gained from `old` to `new`, and without those that it has lost.
 fn copy_rules(own: &str, old: &str, new: &str) -> String {
-    let [own, old, new] = [own, old, new].map(|list| {
-        Vec::from_iter(
-            list.split([',', ' ', '\n', '\t'])
-                .filter(|it| !["", "none"].contains(it)),
-        )
-    });
+    let [own, old, new] = [own, old, new].map(|it| Vec::from_iter(rule_texts(it)));
     let kept = own
         .iter()
         .filter(|it| !old.contains(it) || new.contains(it));

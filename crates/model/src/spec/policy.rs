@@ -228,13 +228,22 @@ fn clients(text: &str, labels: &Labels) -> Result<Vec<Rule<Clients>>, BadPolicy>
     list(FROM, text, |rule| Rule::clients(rule, stack))
 }
 
+/// The texts of the rules in a list.
+pub fn rule_texts(list: &str) -> impl Iterator<Item = &str> {
+    words(list).filter(|it| *it != NONE)
+}
+
+fn words(list: &str) -> impl Iterator<Item = &str> {
+    let words = list.split(|it: char| it == ',' || it.is_whitespace());
+    words.filter(|it| !it.is_empty())
+}
+
 fn list<P>(
     label: &'static str,
     text: &str,
     read: impl Fn(&str) -> Result<Rule<P>, BadRule>,
 ) -> Result<Vec<Rule<P>>, BadPolicy> {
-    let texts = text.split(|it: char| it == ',' || it.is_whitespace());
-    let texts: Vec<_> = texts.filter(|it| !it.is_empty()).collect();
+    let texts = Vec::from_iter(words(text));
     let read = |rule: &&str| {
         let read = if *rule == NONE {
             Err(BadRule::None)
