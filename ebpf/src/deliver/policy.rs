@@ -56,6 +56,19 @@ struct Keys {
     reply: ReplyKey,
     denial: DenialKey,
     quota: DenialKey,
+    admitted: Admitted,
+}
+
+/// The last datagram to a server that a rule has allowed on this CPU. Datagrams come in bursts, and the verdict holds
+/// until the next timer tick, so a change of the maps needs no invalidation.
+#[repr(C)]
+#[derive(Clone, Copy)]
+struct Admitted {
+    time_ns: u64,
+    net: NetId,
+    port: u32,
+    client: Address,
+    server: Address,
 }
 
 /// Whether a packet to a task on this node with these [`endpoint`] flags is to be refused. `server` and
@@ -113,12 +126,18 @@ fn admits_here(net: NetId, flags: u8, header: &Header, server: &Address, port: u
     let Ok(keys) = slot(&POLICY_KEYS) else {
         return false;
     };
-    keys.set_rule(net, header, port);
-    keys.rule.client = keys.identity(net, &header.source);
     let is_datagram = header.protocol == protocol::UDP;
     // Most of these go to a server, which keeps no record of its clients.
     let is_rule_first = !is_datagram || has_server_ports(port, header.source_port);
+    if is_datagram && is_rule_first && keys.admitted.covers(net, header, server, port) {
+        return true;
+    }
+    keys.set_rule(net, header, port);
+    keys.rule.client = keys.identity(net, &header.source);
     if is_rule_first && is_allowed(keys, server) {
+        if is_datagram {
+            keys.admitted.set(net, header, server, port);
+        }
         return true;
     }
     let known = if is_datagram {
@@ -273,6 +292,26 @@ fn role(skb: Skb) -> Option<&'static SocketRole> {
     let role = unsafe { bpf_sk_storage_get(map, socket.cast(), core::ptr::null_mut(), 0) };
     // SAFETY: the map has values of this type, which consist of integers.
     unsafe { role.cast::<SocketRole>().as_ref() }
+}
+
+impl Admitted {
+    #[inline(always)]
+    fn covers(&self, net: NetId, header: &Header, server: &Address, port: u16) -> bool {
+        self.client == header.source
+            && self.server == *server
+            && self.net == net
+            && self.port == u32::from(port)
+            && self.time_ns == now_ns()
+    }
+
+    #[inline(always)]
+    fn set(&mut self, net: NetId, header: &Header, server: &Address, port: u16) {
+        self.time_ns = now_ns();
+        self.net = net;
+        self.port = port.into();
+        self.client = header.source;
+        self.server = *server;
+    }
 }
 
 impl Keys {
