@@ -156,6 +156,25 @@ pub(super) fn losses_without(agent: &Handle, node: &str) -> Vec<String> {
     losses
 }
 
+/// Moves the addresses of a live node to standbys, which would notice its removal only after seconds. Returns the failures.
+pub(super) async fn vacate(agent: &ThisNode, node: &str) -> Vec<String> {
+    let mut failures = Vec::new();
+    for (address, spec) in agent.containers.assigned().get().edge().addresses {
+        let claims = Claims::of(agent, address);
+        let standby = claims
+            .alive
+            .iter()
+            .find(|it| it.1.stance == Stance::Standby);
+        if let Some((heir, _)) =
+            standby.filter(|_| !spec.is_on_all && claims.holder_names() == [node])
+            && let Err(error) = move_to(agent, &address.to_string(), heir).await
+        {
+            failures.push(error.to_string());
+        }
+    }
+    failures
+}
+
 /// The machines that answer for addresses in place of a live node, as a removed holder may. No command reaches those.
 pub(super) fn strangers(agent: &Handle) -> impl Iterator<Item = String> {
     let addresses = agent.containers.assigned().get().edge().addresses;
@@ -366,7 +385,15 @@ async fn hand_over(
     let was_held = before.holders().next().is_some();
     let term = before.highest_term.saturating_add(MOVE_LEAD);
     let moving = manager.command(|draft| {
-        let node = draft.find::<Node>(node)?.id;
+        // A node that has left and joined again has two records.
+        let mut present = draft
+            .all::<Node>()
+            .filter(|it| it.is_present() && it.description.hostname == node);
+        let node = match (present.next().map(|it| it.id), present.next().is_some()) {
+            (Some(id), false) => id,
+            _ => draft.find::<Node>(node)?.id,
+        };
+        drop(present);
         Ok((
             draft.node_name(node),
             command::move_address(draft, address, Some((node, term)))?,

@@ -137,8 +137,14 @@ async fn wait_for_role(manager: &Manager, id: Id) {
 
 pub(crate) async fn force_remove(agent: &ThisNode, name: &str) -> Result<api::Accepted, Refusal> {
     let manager = agent.manager()?;
-    let warnings = removal_warnings(agent, &manager.state(), name);
+    let state = manager.state();
+    let mut warnings = removal_warnings(agent, &state, name);
     let remove = |draft: &mut _, id| command::remove_node(draft, id, Removal::Forced);
+    if let Ok(node) = state.find::<control::Node>(name)
+        && remove(&mut control::Draft::new(&state, manager.now(), 0), node.id).is_ok()
+    {
+        warnings.extend(super::address::vacate(agent, &node.description.hostname).await);
+    }
     let removing = manager.command(|draft| take::<control::Node>(draft, name, remove));
     let id = removing.await?.to_string();
     Ok(api::Accepted { id, warnings })

@@ -91,7 +91,7 @@ fn a_majority_without_tasks_leaves_an_address_to_the_other_side() -> Result<()> 
         ),
     )?;
     wait_holders(&lab, &address, &["n2"])?;
-    let script = r#"has() { ip -n $N3 address show to 203.0.113.50 | grep inet; }; has
+    let script = r#"has() { ip -n $N3 address show to 203.0.113.50 | grep inet; }; soon has
         ip netns exec $N3 nft 'table ip cut { chain in { type filter hook input priority 0; iifname eth0 drop; }; }'
         soon not has"#;
     run_in(&lab, &format!("N3={}; {script}", lab.namespace("n3")))?;
@@ -122,6 +122,61 @@ fn a_half_without_tasks_takes_no_address() -> Result<()> {
     );
     run_in(&lab, &script)?;
     wait_holders(&lab, &[address], &["n1"])?;
+    lab.down()
+}
+
+#[test]
+fn a_majority_without_tasks_draws_no_clients_from_a_holder() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("standin"), 3)
+    })?;
+    // The partition drops neighbour discovery, too.
+    let address = [lab.underlay().host(50)[1]];
+    let run = |script: &str| {
+        let prelude = format!(
+            "V6={}; known() {{ ip -n $CLIENT neighbour show $V6 | cut -d ' ' -f 5; }}",
+            address[0]
+        );
+        run_in(&lab, &format!("{prelude}; {script}"))
+    };
+    run("netctl service create --name app --constraint node.hostname==n3 --publish 8080:80 sleep 600
+        netctl address create $V6 --constraint node.hostname!=n2; netctl address move $V6 n3
+        ip netns exec $CLIENT ping -c 1 -w 10 $V6; known | grep : >holder")?;
+    for node in ["n1", "n2"] {
+        lab.partition(Some("n3"), Some(node))?;
+    }
+    wait_holders(&lab, &address, &["n1", "n3"])?;
+    run(
+        r#"for _ in $(seq 15); do test "$(known)" = "$(cat holder)"; sleep 0.2; done
+        netctl service create --detach --name other --constraint node.hostname==n1 --publish 8081:80 sleep 600
+        has_moved() { test "$(known)" != "$(cat holder)"; }; soon has_moved"#,
+    )?;
+    lab.down()
+}
+
+#[test]
+fn a_holder_reports_a_second_machine_and_hands_over_before_its_removal() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("vacate"), 2)
+    })?;
+    let script = format!(
+        r#"V4={}; netctl address create $V4; netctl address move $V4 n2
+        ip -n $CLIENT address add $V4/32 dev eth0
+        is_reported() {{ netctl address ls --no-trunc | grep 'second holder'; }}
+        soon is_reported; ip -n $CLIENT address delete $V4/32 dev eth0; soon not is_reported
+        netctl node rm --force n2; ip -n {} address show to $V4 | grep inet"#,
+        lab.underlay().host(50)[0],
+        lab.namespace("n1")
+    );
+    run_in(&lab, &script)?;
     lab.down()
 }
 

@@ -31,6 +31,8 @@ const WARM_UP: Duration = Duration::from_secs(2);
 const RESTART: Duration = Duration::from_secs(5);
 /// Interval of the renewals of a short lease, and of probes and attempts after a failure.
 const RETRY: Duration = Duration::from_secs(3);
+/// Interval at which a holder asks for a second one while no node is lost.
+const SURVEY: Duration = Duration::from_secs(15);
 /// Interval of announcements, calls of the hook, and renewals of a long lease.
 const REMINDER: Duration = Duration::from_secs(60);
 
@@ -55,8 +57,8 @@ pub(super) struct Address {
     side: Side,
     /// The probe that runs, and whether this step still wants its answer.
     probe: Option<(Pending, bool)>,
-    /// The time of a holder's next probe.
-    probe_due: Instant,
+    /// The time of a holder's last probe, or that at which it got the address.
+    probed: Instant,
     /// The other machine that has answered the last one.
     rival: Option<String>,
     /// The node with backends that it does not reach, in words.
@@ -65,6 +67,9 @@ pub(super) struct Address {
     company: Vec<(NodeName, bool)>,
     /// Index and Ethernet address of the interface, likewise.
     ethernet: Option<(u32, [u8; 6])>,
+    /// Whether it has followed a lost holder whose side has all the tasks. It announces nothing then: clients that
+    /// still reach that holder stay there, and the others ask.
+    is_stand_in: bool,
     announcements: u32,
     announced: Instant,
     hook: Option<Hook>,
@@ -96,11 +101,12 @@ impl Address {
             setback: None,
             side: Side::Stronger,
             probe: None,
-            probe_due: now,
+            probed: now,
             rival: None,
             broken_path: None,
             company: Vec::new(),
             ethernet: None,
+            is_stand_in: false,
             announcements: 0,
             announced: now,
             hook,
@@ -304,12 +310,8 @@ impl Address {
     ) -> Result<(), Stance> {
         if self.probe.is_none() {
             let is_stronger = self.side == Side::Stronger;
-            let is_free = is_stronger
-                && if self.hook.is_some() {
-                    !is_new || !round.host.is_on_link(self.address)
-                } else {
-                    !is_new && !self.was_cut_off
-                };
+            let is_routed = self.hook.is_some() && !round.host.is_on_link(self.address);
+            let is_free = is_stronger && !self.was_cut_off && (!is_new || is_routed);
             let owner = match &self.hook {
                 // Otherwise it would answer itself.
                 Some(hook) if hook.may_be_routed() => None,
@@ -341,18 +343,15 @@ impl Address {
         answer
     }
 
-    /// While a node is out of gossip's reach, a holder asks the link for a second one. Only the stronger side then stays.
+    /// A holder asks the link for a second one: a node out of gossip's reach, or any machine. Only the stronger side then stays.
     async fn look_for_rival(
         &mut self,
         interface: &Interface,
         round: &mut Round<'_>,
         peers: &[Peer<'_>],
     ) -> Result<(), Stance> {
-        if self.hook.is_some() || !round.nodes.has_lost() {
-            self.rival = None;
-            return Ok(());
-        }
-        if Instant::now() < self.probe_due {
+        let is_likely = round.nodes.has_lost() || self.rival.is_some();
+        if self.hook.is_some() || self.probed.elapsed() < if is_likely { RETRY } else { SURVEY } {
             return Ok(());
         }
         // A holder that gossip shows, such as the former one in a move, has lost the election and is about to learn that.
@@ -372,7 +371,7 @@ impl Address {
                 Some(_) => None,
             }
         };
-        self.probe_due = Instant::now() + RETRY;
+        self.probed = Instant::now();
         let is_stronger = round.nodes.side == Side::Stronger;
         // A node without an offer takes addresses without asking.
         let yields = !is_stronger && peers.iter().all(|it| it.offer.is_some());
@@ -380,7 +379,7 @@ impl Address {
             return Err(self.fail(Stance::Conflict(machine.clone())));
         }
         // Another holder may answer clients without being heard here.
-        if is_stronger || (self.rival.is_some() && rival.is_none()) {
+        if (is_stronger && is_likely) || (self.rival.is_some() && rival.is_none()) {
             self.announcements = self.announcements.max(1);
         }
         self.rival = rival;

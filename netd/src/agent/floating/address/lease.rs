@@ -47,6 +47,12 @@ impl Address {
             (self.lease, self.due) = (lease, now + renewal);
         }
         self.claim.term = term;
+        if is_new {
+            self.probed = now;
+            self.is_stand_in = term != spec.move_term
+                && peers.iter().any(|it| !it.is_alive && it.claim.is_holder());
+        }
+        self.is_stand_in = self.is_stand_in && !round.nodes.lost_with_all_tasks().is_empty();
         let company = Vec::from_iter(alive().map(|it| (it.name.clone(), it.claim.is_holder())));
         // The other side may have taken over.
         let has_shrunk = company.len() < self.company.len();
@@ -75,7 +81,8 @@ impl Address {
                 hook.take();
             }
         }
-        if !spec.is_on_all && self.announcements > 0 && (has_changed || round.is_tick) {
+        let is_quiet = spec.is_on_all || self.is_stand_in;
+        if !is_quiet && self.announcements > 0 && (has_changed || round.is_tick) {
             self.announcements -= 1;
             if let Err(error) = interface.announce(self.address) {
                 return Stance::Holder(format!("announce the address: {error}"));
