@@ -12,7 +12,7 @@ use model::steering::Handover;
 use crate::data::{idle_copies, other_copies};
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
-use crate::objects::service_of_task;
+use crate::objects::{service_of_task, text};
 use crate::plan::{Remarks, groups, select};
 use crate::room::start_order;
 use crate::session::Migration;
@@ -121,7 +121,9 @@ impl Migration {
                 self.remove_services(survey, group).await?;
                 self.park(survey, group).await?;
                 self.remove_guards(group).await?;
+                let own = self.netd.cluster_volumes().await?;
                 self.give_volumes(survey, group).await?;
+                self.note_emptied(survey, &own, group).await?;
             }
             journal.enter(&self.netd, group, Phase::Resuming).await?;
         }
@@ -176,12 +178,20 @@ impl Migration {
 
     async fn give_volumes(&self, survey: &Survey, group: &Group) -> Result<()> {
         (self.report)(format!("{}: moving the volumes", group.name()));
-        self.hold_volumes(survey, group).await?;
-        for VolumeCopy {
-            node, source, name, ..
-        } in group.volumes()
-        {
+        for copy in group.volumes() {
+            let VolumeCopy {
+                node, source, name, ..
+            } = copy;
             let machine = survey.machine(node)?;
+            let mut users = group
+                .services
+                .values()
+                .filter(|it| it.volumes.contains(copy));
+            let holder = users.find_map(|member| {
+                let stated = text(&spec::container(&survey.service(&member.id)?.spec)["Image"]);
+                let image = member.image_id.as_deref().unwrap_or(stated);
+                Some((member.id.clone(), image.to_owned()))
+            });
             // A task that has ended is a user until it is cleaned up.
             self.until(async || {
                 if let Some(path) = self
@@ -190,6 +200,7 @@ impl Migration {
                         Step::Give {
                             name: name.clone(),
                             former: Some(source.clone()),
+                            holder: holder.clone(),
                         },
                     )
                     .await?

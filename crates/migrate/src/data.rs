@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::journal::{Group, Member, VolumeCopy};
+use crate::journal::{Group, Member, Phase, VolumeCopy};
 use crate::objects::{Object, Volume, items, list, text};
 use crate::spec;
 use crate::survey::{Machine, Survey};
@@ -145,6 +145,31 @@ pub(crate) fn foreign_users(group: &Group, survey: &Survey) -> Vec<String> {
     obstacles.collect()
 }
 
+/// The swarm's services that only a guard keeps from a volume of a moved group, each with that. `all` return with it.
+pub(crate) fn waiting_users<'a>(
+    survey: &'a Survey,
+    group: &'a Group,
+    all: &'a [Group],
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let returns =
+        |id: &str| group.has(id) || all.iter().any(|it| it.phase != Phase::Swarm && it.has(id));
+    let others = survey.services.iter().filter(move |it| {
+        !returns(&it.id)
+            && !spec::is_parked(&it.spec)
+            && !spec::is_job(&it.spec)
+            && spec::replicas(&it.spec) != Some(0)
+    });
+    others.filter_map(|service| {
+        let is_meant = |it: &&VolumeCopy| {
+            spec::named_volumes(&service.spec).any(|mount| names(service, mount, &it.name))
+        };
+        Some((
+            service.name(),
+            &*group.volumes().into_iter().find(is_meant)?.name,
+        ))
+    })
+}
+
 /// A sentence for each copy of a volume that has no task in the swarm, although its service has enough for all.
 pub(crate) fn idle_copies(group: &Group, survey: &Survey) -> Vec<String> {
     let mut idle = Vec::new();
@@ -240,8 +265,17 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
         source.contains(".Node.")
             || (has_replicas || runs > Some(1)) && !source.contains(".Task.Slot")
     });
+    // Another placement may leave no room for the next service.
+    let needs_room = spec::reserves(service)
+        && !tasks.is_empty()
+        && member.volumes.is_empty()
+        && spec::named_volumes(spec).next().is_none();
     if !spec::is_global(spec)
-        && (is_on_host || has_host_ports || has_loose_copy || binds(spec).next().is_some())
+        && (is_on_host
+            || has_host_ports
+            || has_loose_copy
+            || needs_room
+            || binds(spec).next().is_some())
     {
         let past = survey
             .containers()

@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use api::NodeApi as _;
+use api::Client;
 use serde_json::{Value, json};
 
 use crate::engine::Call;
-use crate::error::{Result, found};
+use crate::error::{Error, Result, found};
 use crate::journal::Group;
-use crate::objects::{Container, MountPoint, Object, Volume, is_unnamed, text};
+use crate::objects::{Container, MountPoint, Object, is_unnamed, text};
 use crate::session::Migration;
-use crate::spec;
 use crate::step::Step;
-use crate::survey::{Machine, Survey};
+use crate::survey::Machine;
 
 impl Migration {
     /// The swarm deletes logs with their task, and unnamed volumes unless another container has them. A prune spares that one's image, too.
@@ -62,41 +61,6 @@ impl Migration {
         Ok(())
     }
 
-    /// Creates dockerd's volumes for a return, each with a holder. A prune spares those with options anyway.
-    pub(crate) async fn hold_volumes(&self, survey: &Survey, group: &Group) -> Result<()> {
-        let own = self.netd.cluster_volumes().await?;
-        for member in group.services.values() {
-            let service = survey.service(&member.id);
-            let stated = service.map_or("", |it| text(&spec::container(&it.spec)["Image"]));
-            let image = member.image_id.as_deref().unwrap_or(stated);
-            for copy in &member.volumes {
-                let (machine, name) = (
-                    survey.machine(&copy.node)?,
-                    format!("netd-migrate.{}.held", copy.name),
-                );
-                let own = own
-                    .iter()
-                    .find(|it| it.name == copy.name && it.node.as_ref() == Some(&copy.node));
-                let ask = async |path: String| {
-                    found(self.dockerd::<Value>(&machine.node, Call::get(path)).await)
-                };
-                if let Some(own) = own.filter(|it| it.options.is_empty() && service.is_some())
-                    && !machine.volume(&copy.name).is_some_and(Volume::is_device)
-                    && ask(format!("/containers/{name}/json")).await?.is_none()
-                    && let Some(image) = ask(format!("/images/{image}/json")).await?
-                {
-                    let paths = image["Config"]["Volumes"].as_object().into_iter().flatten();
-                    let volume = json!({"Type": "volume", "Source": copy.name, "Target": "/netd-migrate", "VolumeOptions": {"NoCopy": true, "Labels": own.labels}});
-                    let mounts = paths.map(|it| unused_mount(it.0)).chain([volume]);
-                    let spec = never_started(text(&image["Id"]), Some(&member.id), mounts);
-                    let call = Call::post(format!("/containers/create?name={name}"), spec);
-                    self.dockerd::<Value>(&machine.node, call).await?;
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// Removes the holders, without their volumes. One stays if no task has its returned files, as with a job.
     pub(crate) async fn release_volumes(&self, group: &Group) -> Result<()> {
         let volumes = group.volumes();
@@ -127,6 +91,35 @@ impl Migration {
         }
         Ok(())
     }
+}
+
+/// Creates the holder of a volume that returns, with the service's image or else with any.
+pub(crate) async fn hold_volume(
+    dockerd: &Client,
+    volume: &str,
+    service: &String,
+    image: &str,
+) -> Result<()> {
+    let name = format!("netd-migrate.{volume}.held");
+    let ask = async |path: String| found(Call::get(path).to::<Value>(dockerd).await);
+    if ask(format!("/containers/{name}/json")).await?.is_some() {
+        return Ok(());
+    }
+    let all: Vec<Value> = Call::get("/images/json").to(dockerd).await?;
+    for image in all.iter().map(|it| text(&it["Id"])).chain([image]).rev() {
+        let Some(image) = ask(format!("/images/{image}/json")).await? else {
+            continue;
+        };
+        let paths = image["Config"]["Volumes"].as_object().into_iter().flatten();
+        let volume = json!({"Type": "volume", "Source": volume, "Target": "/netd-migrate", "VolumeOptions": {"NoCopy": true}});
+        let mounts = paths.map(|it| unused_mount(it.0)).chain([volume]);
+        let spec = never_started(text(&image["Id"]), Some(service), mounts);
+        let call = Call::post(format!("/containers/create?name={name}"), spec);
+        return call.to::<Value>(dockerd).await.map(drop);
+    }
+    Err(Error::blocked(format!(
+        "dockerd has no image for a container that keeps volume {volume} from prunes: pull or load {image}"
+    )))
 }
 
 /// A holder with the image and some volumes of a task.

@@ -88,7 +88,7 @@ pub(crate) struct Member {
     pub(crate) running: usize,
     /// The names of the nodes on which it has to stay; empty for any.
     pub(crate) nodes: BTreeSet<String>,
-    /// Whether it has no data there, and stays only while its ports switch.
+    /// Whether it has no data there, and stays only during a move, for its ports or its reservations.
     #[serde(default)]
     pub(crate) is_loose: bool,
     pub(crate) volumes: BTreeSet<VolumeCopy>,
@@ -119,6 +119,13 @@ pub(crate) struct VolumeCopy {
 }
 
 impl Member {
+    /// The number of tasks that a cluster starts for it.
+    pub(crate) fn tasks(&self) -> usize {
+        self.replicas
+            .and_then(|it| it.try_into().ok())
+            .unwrap_or(self.running)
+    }
+
     /// The nodes without which the swarm would start it on other data: those of its volumes, or else its only one.
     pub(crate) fn data_nodes(&self) -> BTreeSet<&String> {
         let is_bound = self.volumes.is_empty() && !self.is_loose && self.nodes.len() == 1;

@@ -16,6 +16,7 @@ use tokio::sync::Mutex;
 
 use crate::engine::Call;
 use crate::error::{Error, Result, found};
+use crate::holders::hold_volume;
 use crate::objects::{Container, Volume, items, text};
 use crate::step::{Request, Step};
 
@@ -65,7 +66,11 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         Step::Load { id, name, replaces } => json!(node.load(&id, name, replaces).await?),
         Step::Untag(name) => json!(node.untag(&name).await?),
         Step::Take { from, to } => json!(node.take(&from, to).await?),
-        Step::Give { name, former } => json!(node.give(&name, former).await?),
+        Step::Give {
+            name,
+            former,
+            holder,
+        } => json!(node.give(&name, former, holder).await?),
         Step::RemoveEmpty(name) => json!(node.remove_empty(&name).await?),
         Step::Declare(spec) => json!(netd.create_volume(&spec).await.map(drop)?),
         Step::Missing(paths) => {
@@ -227,7 +232,12 @@ impl Daemons<'_> {
         Ok(())
     }
 
-    async fn give(&self, name: &str, former: Option<String>) -> Result<Option<PathBuf>> {
+    async fn give(
+        &self,
+        name: &str,
+        former: Option<String>,
+        holder: Option<(String, String)>,
+    ) -> Result<Option<PathBuf>> {
         let _moving = MOVING.lock().await;
         let own = found(self.netd.volume(name).await)?;
         if let Some(user) = own.iter().flat_map(|it| &it.used_by).next() {
@@ -253,8 +263,12 @@ impl Daemons<'_> {
                 "dockerd's volume {name} has other options than netd's: save its files, then remove it there"
             )));
         }
+        // A prune spares volumes with options.
         if !target.options.is_empty() {
             return Ok(None);
+        }
+        if let Some((service, image)) = holder {
+            hold_volume(&self.dockerd, name, &service, &image).await?;
         }
         let own = self
             .netd

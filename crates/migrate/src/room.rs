@@ -13,20 +13,12 @@ use crate::journal::{Group, Member};
 use crate::objects::{Object, list, text};
 use crate::plan::Remarks;
 use crate::session::Migration;
-use crate::spec;
+use crate::spec::{self, amounts, reserved, reserves};
 use crate::survey::Survey;
 use crate::switch::Side;
 
 /// Time for a scheduler to place one service, before the next one starts all the same.
 const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
-
-fn amounts(resources: &Value) -> [i64; 2] {
-    ["NanoCPUs", "MemoryBytes"].map(|it| resources[it].as_i64().unwrap_or(0))
-}
-
-fn reserved(service: &Object) -> [i64; 2] {
-    amounts(&service.spec["TaskTemplate"]["Resources"]["Reservations"])
-}
 
 fn less(free: [i64; 2], service: &Object) -> [i64; 2] {
     let taken = reserved(service);
@@ -101,7 +93,7 @@ fn unplaced<'a>(
         let count = if is_global || tasks.is_empty() {
             member.running.min(tasks.len())
         } else {
-            member.running
+            member.tasks()
         };
         for index in 0..count {
             // Each node with files needs a task.
@@ -125,7 +117,7 @@ fn waiters<'a>(survey: &'a Survey, group: &Group) -> Vec<(&'a str, &'a Object)> 
     let all = survey.unhealthy.iter().filter(|it| !group.has(it));
     let all = all
         .filter_map(|it| survey.service(it))
-        .filter(|it| reserved(it) != [0; 2]);
+        .filter(|it| reserves(it));
     let places = |service: &'a Object| {
         let nodes = survey.members().filter(move |(node, _)| {
             spec::allows(&service.spec, node)
@@ -148,7 +140,7 @@ impl Migration {
         if !survey
             .services
             .iter()
-            .any(|it| group.has(&it.id) && reserved(it) != [0; 2])
+            .any(|it| group.has(&it.id) && reserves(it))
         {
             return Ok(());
         }
@@ -183,7 +175,7 @@ impl Migration {
         service: &Object,
         member: &Member,
     ) -> Result<()> {
-        if reserved(service) == [0; 2] {
+        if !reserves(service) {
             return Ok(());
         }
         let unplaced = async || {
@@ -195,7 +187,7 @@ impl Migration {
                     && !["new", "pending"].contains(&text(&it["Status"]["State"]))
             });
             Ok(Vec::from_iter(
-                (placed.count() < member.running).then(|| service.name().to_owned()),
+                (placed.count() < member.tasks()).then(|| service.name().to_owned()),
             ))
         };
         match self.with_timeout(PLACEMENT_TIMEOUT).until(unplaced).await {

@@ -96,6 +96,19 @@ pub(crate) fn host_ports(spec: &Value) -> impl Iterator<Item = (u64, &str)> {
         })
 }
 
+/// The CPUs and the memory of a node, or of a reservation.
+pub(crate) fn amounts(resources: &Value) -> [i64; 2] {
+    ["NanoCPUs", "MemoryBytes"].map(|it| resources[it].as_i64().unwrap_or(0))
+}
+
+pub(crate) fn reserved(service: &Object) -> [i64; 2] {
+    amounts(&service.spec["TaskTemplate"]["Resources"]["Reservations"])
+}
+
+pub(crate) fn reserves(service: &Object) -> bool {
+    reserved(service) != [0; 2]
+}
+
 /// Whether a task that fails may stay down.
 pub(crate) fn gives_up(spec: &Value) -> bool {
     let policy = &spec["TaskTemplate"]["RestartPolicy"];

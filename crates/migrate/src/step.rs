@@ -52,6 +52,8 @@ pub(crate) enum Step {
     Give {
         name: String,
         former: Option<String>,
+        /// The service whose holder keeps it from prunes, by its ID, and an image for that.
+        holder: Option<(String, String)>,
     },
     /// Removes a volume of netd if it is an empty directory that no container has.
     RemoveEmpty(String),

@@ -97,7 +97,7 @@ request() { outside bash -c "exec 3<>/dev/tcp/$NODE/8080; sleep 0.2; printf 'GET
 until [[ -e stop ]]; do request || echo failed; done &>answers &
 client=$!
 trap "kill $client" EXIT
-migrate move web >&2
+netctl migrate --drain 4s move web >&2
 prints '' swarm ps -q
 swarm run -d --name lone --stop-signal KILL -p 8091:8080 web:1 >/dev/null
 eventually prints 'from an image' inside web timeout 5 wget -qO- "$NODE:8091"
@@ -129,7 +129,7 @@ netctl address create "${NODE%.*}.50" >&2
 refuses 'would not forward*does not enforce netd.rate*would admit the clients' migrate back web --ignore web
 netctl address rm "${NODE%.*}.50" >&2
 netctl block rm 203.0.113.9 >/dev/null
-migrate back web --ignore web --ignore restrictions >&2
+netctl migrate --drain 4s back web --ignore web --ignore restrictions >&2
 refuses 'ID of a node in the swarm' create other --constraint "node.id!=$(swarm node inspect -f '{{.ID}}' n2)" web:1
 swarm node update --availability pause n2 >/dev/null
 refuses 'n2 is paused in the swarm' migrate move db
@@ -228,6 +228,7 @@ refuses 'volume disk has no service any more' migrate back disk
 swarm run --rm --network none -v quiet:/data web:1 touch /data/stale
 start quiet --constraint node.hostname==n2 --mount src=quiet,dst=/data web:1
 eventually in_swarm n2 quiet touch /data/current
+eventually prints 1/1 swarm service ls -f name=quiet --format '{{.Replicas}}'
 migrate move quiet | { grep -q 'stopping the swarm' && daemon kill n2 && sleep 2 && daemon start n2 && touch restarted && cat >&2; } || test -e restarted
 eventually migrate back quiet
 eventually prints current in_swarm n2 quiet ls /data
@@ -283,7 +284,18 @@ migrate back large --ignore store >&2
 in_swarm n1 store ls /data/file >&2
 swarm service rm store app >/dev/null
 
-# So does the returned one of a job.
+# A stop may empty a volume, and a service that waits for one must not get it.
+start spool --constraint node.hostname==n1 --mount src=spool,dst=/data --stop-signal TERM --entrypoint sh web:1 -c \
+    'trap "rm /data/lock; exit" TERM; echo 1 >/data/lock; sleep 600 & wait'
+eventually prints 1/1 swarm service ls -f name=spool --format '{{.Replicas}}'
+migrate move spool >&2
+start twin --mount src=spool,dst=/data web:1
+refuses "the swarm's twin waits for volume spool" migrate back spool
+swarm service rm twin >/dev/null
+migrate back spool >&2
+swarm service rm spool >/dev/null
+
+# The returned volume of a job outlives a prune.
 start dump --mode replicated-job --constraint node.hostname==n1 --mount src=dumps,dst=/data web:1 touch /data/file
 eventually ls swarm/n1/volumes/dumps/_data/file
 eventually migrate move dump

@@ -8,7 +8,7 @@ use model::spec::ServiceSpec;
 use model::spec::policy::{FROM, TO};
 use serde_json::Value;
 
-use crate::data::{foreign_users, names};
+use crate::data::{foreign_users, names, waiting_users};
 use crate::engine::Call;
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase};
@@ -45,23 +45,29 @@ impl Migration {
                 self.check_places(survey, group, &mut remarks).await?;
             }
         }
-        refuse(remarks.blockers.into_iter().collect())
-    }
-
-    /// After an interrupted move, netd may run the only tasks.
-    pub(super) async fn check_half_moved(&self, survey: &Survey, group: &Group) -> Result<()> {
-        let mut remarks = Remarks::default();
-        if matches!(group.phase, Phase::Switching | Phase::Resuming)
-            && (group.has_taken || !group.stops_first)
-        {
-            self.check_clients(survey, group, &mut remarks).await?;
-        }
+        // After an interrupted move, netd may run the only tasks.
         if group.phase == Phase::Switching && group.has_taken {
             self.check_room(Side::Swarm(survey.manager()), survey, group, &mut remarks)
                 .await?;
             for member in group.services.values() {
                 self.check_start(survey, member, &mut remarks).await?;
             }
+        }
+        if group.has_taken && group.phase != Phase::Resuming {
+            for (name, volume) in waiting_users(survey, group, all) {
+                remarks.object(&self.options, name, format!("the swarm's {name} waits for volume {volume}, and would write beside {}, or start on an empty one: remove it", group.name()));
+            }
+        }
+        refuse(remarks.blockers.into_iter().collect())
+    }
+
+    /// After an interrupted move, netd may serve the clients.
+    pub(super) async fn check_half_moved(&self, survey: &Survey, group: &Group) -> Result<()> {
+        let mut remarks = Remarks::default();
+        if matches!(group.phase, Phase::Switching | Phase::Resuming)
+            && (group.has_taken || !group.stops_first)
+        {
+            self.check_clients(survey, group, &mut remarks).await?;
         }
         refuse(remarks.blockers.into_iter().collect())
     }

@@ -109,6 +109,37 @@ impl Migration {
         }
         Ok(())
     }
+
+    /// Records the returned volumes that the stop of their tasks has emptied, as one with only a socket. They have
+    /// been in `before` or in netd's `own`, unlike a pruned one.
+    pub(super) async fn note_emptied(
+        &self,
+        before: &Survey,
+        own: &[api::Volume],
+        group: &mut Group,
+    ) -> Result<()> {
+        let now = self.survey().await?;
+        let is_known = |survey: &Survey, node: &str, name: &str| {
+            let volume = survey.machine(node).ok().and_then(|it| it.volume(name));
+            volume.is_some_and(|it| !it.is_guard() && !it.is_vacated)
+        };
+        let is_emptied = |it: &VolumeCopy| {
+            let is_own = own
+                .iter()
+                .any(|own| own.name == it.name && own.node.as_ref() == Some(&it.node));
+            (is_own || is_known(before, &it.node, &it.source))
+                && now.machine(&it.node).is_ok()
+                && !now.has_files(&it.node, &it.name)
+        };
+        for member in group.services.values_mut() {
+            let noted = member.volumes.iter().map(|it| VolumeCopy {
+                had_files: it.had_files && !is_emptied(it),
+                ..it.clone()
+            });
+            member.volumes = noted.collect();
+        }
+        Ok(())
+    }
 }
 
 /// Readers make empty copies on nodes where a service with fixed nodes has never run.

@@ -218,7 +218,10 @@ impl Check<'_> {
             self.note(format!(
                 "it stays with its files by the constraint {added}, which deploys keep"
             ));
-        } else if !added.is_empty() {
+        } else if !added.is_empty()
+            && (survey.is_on_host(self.service)
+                || spec::host_ports(&self.service.spec).next().is_some())
+        {
             self.note(format!("its ports answer only on {}, and its first deploy in netd may replace its tasks on other nodes: give it a constraint if clients need these", list(&self.member.nodes)));
         }
     }
