@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+mod amend;
 mod canonical;
 mod complete;
 mod deployment;

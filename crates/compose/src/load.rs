@@ -134,6 +134,7 @@ fn read(reader: &mut Reader<'_>, options: &Options) -> Result<Project> {
             profiles.extend(split(&variables, "COMPOSE_PROFILES", ",").map(str::to_owned));
         }
         root.set("name", name.as_str());
+        crate::amend::apply(&mut root, &name);
         complete::select(reader, &mut root, &profiles, &options.services)?;
         complete::complete(reader, &mut root, scope)?;
     }

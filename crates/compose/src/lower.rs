@@ -139,7 +139,7 @@ impl Lowering<'_> {
 }
 
 /// Names of services and networks are one label of DNS.
-fn dns_label(name: &str) -> String {
+pub(crate) fn dns_label(name: &str) -> String {
     name.replace('.', "-")
         .trim_end_matches(['-', '_'])
         .to_owned()

@@ -143,20 +143,18 @@ pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Ve
         );
         lines.push(format!("        {POLICY_MODE}: enforce"));
     }
-    let (mut networks, mut named) = (Vec::new(), Vec::new());
+    lines.extend((!suggestion.networks.is_empty()).then(|| "networks:".to_owned()));
     for (name, rules) in &suggestion.networks {
         match name.strip_prefix(&prefix) {
-            Some(key) => networks.extend([
-                format!("  {key}:"),
-                "    driver_opts:".to_owned(),
-                format!("      {ALLOW_FROM}: \"{rules}\""),
+            Some(key) => lines.push(format!("  {key}:")),
+            // Its key is not known, and a deploy goes by the name.
+            None => lines.extend([
+                format!("  list-of-{name}:"),
+                format!("    name: \"{name}\""),
             ]),
-            // Its key in the file is not known.
-            None => named.push(format!(
-                "# The stack's file has to keep {ALLOW_FROM}: \"{rules}\" of network {name}."
-            )),
         }
+        lines.push("    driver_opts:".to_owned());
+        lines.push(format!("      {ALLOW_FROM}: \"{rules}\""));
     }
-    lines.extend((!networks.is_empty()).then(|| "networks:".to_owned()));
-    [lines, networks, named].concat()
+    lines
 }

@@ -23,6 +23,25 @@ fn warnings(deployment: &Deployment) -> String {
 }
 
 #[test]
+fn a_suggested_policy_finds_services_and_networks_by_their_names() {
+    let text = "services: {php8.2: {image: x, networks: [a, b]}}
+networks: {a: {name: backend, driver_opts: {netd.allow.from: api}}, b: {name: shop_other}}
+#> compose.override.yml
+services: {php8-2: {deploy: {labels: {netd.allow.to: none}}}}
+networks:
+  list-of-backend: {name: backend, driver_opts: {netd.allow.from: 'api, mon'}}
+  other: {driver_opts: {netd.allow.from: web}}
+";
+    let stack = deploy(text).unwrap().spec;
+    assert_eq!(stack.services[0].labels[api::ALLOW_TO], "none");
+    let lists = stack
+        .networks
+        .iter()
+        .map(|it| &it.driver_options[api::ALLOW_FROM]);
+    assert_eq!(Vec::from_iter(lists), ["api, mon", "web"]);
+}
+
+#[test]
 fn names_and_labels_are_those_of_docker_stack() {
     let text = service(
         "volumes: [data:/d], secrets: [s], configs: [c], container_name: own, labels: [a=b]",
