@@ -265,7 +265,8 @@ fn containers_of_services_are_containers() -> Result<()> {
         docker service create -q --network host --name host web:1 httpd -f -p 9111 -h /www >/dev/null
         docker service inspect -f '{{(index .Spec.TaskTemplate.Networks 0).Target}}' host
         docker exec "$(docker ps -q)" wget -qO- http://127.0.0.1:9111/; cat /etc/hosts >hosts
-        docker exec "$(docker ps -q)" cat /etc/hosts | cmp - hosts && echo same; docker service rm host
+        docker exec "$(docker ps -q)" cat /etc/hosts | cmp - hosts && test "$(docker exec "$(docker ps -q)" hostname)" = "$(uname -n)" && echo same
+        docker service rm host
         docker service create -q -p 80:80 --network host web:1 2>&1 | grep -o 'publishes no ports'
         docker service create -q --name web --restart-delay 100ms web:1 >/dev/null; box=$(docker ps -q --filter name=web)
         test "$(docker exec "$box" hostname)" = "$box" || echo other hostname

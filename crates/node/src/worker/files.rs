@@ -59,8 +59,7 @@ pub(super) fn files(
         signal.parse::<Signal>()?;
     }
     let process = process(&task.spec.process, (task, facts))?;
-    let access = process.container.as_ref().map(|it| &it.host_access);
-    let is_on_host = access.is_some_and(|it| it.has_host_network);
+    let is_on_host = is_on_host(&process);
     let mut files = Vec::new();
     let (mut secrets, mut configs) = (Vec::new(), Vec::new());
     for used in &task.spec.process.secrets {
@@ -90,11 +89,11 @@ pub(super) fn files(
             files.push(file(used, directory, data));
         }
     }
+    if process.container.is_some() {
+        let hostname = process.hostname.as_deref().unwrap_or_default();
+        files.push(hostname_file(hostname));
+    }
     if !is_on_host {
-        if process.container.is_some() {
-            let hostname = process.hostname.as_deref().unwrap_or_default();
-            files.push(hostname_file(hostname));
-        }
         files.push(resolver(process.container.as_deref()));
     }
     let has_input = process.container.as_ref().is_some_and(|it| it.has_input);
@@ -252,10 +251,19 @@ pub fn volumes(assignment: &Assignment) -> BTreeMap<String, Vec<Id>> {
 
 fn process(process: &Process, (task, facts): (&Task, Facts<'_>)) -> Result<Process, BadTemplate> {
     let mut filled = facts.fill_process(process)?;
-    filled
-        .hostname
-        .get_or_insert_with(|| default_hostname(task));
+    filled.hostname.get_or_insert_with(|| {
+        if is_on_host(process) {
+            rustix::system::uname().nodename().to_string_lossy().into()
+        } else {
+            default_hostname(task)
+        }
+    });
     Ok(filled)
+}
+
+fn is_on_host(process: &Process) -> bool {
+    let container = process.container.as_ref();
+    container.is_some_and(|it| it.host_access.has_host_network)
 }
 
 /// The host name of a task whose service states none. Programs in containers find their own container by it.
@@ -282,7 +290,7 @@ fn file(used: &DataFile, directory: &str, data: Vec<u8>) -> File {
     }
 }
 
-/// Adds `/etc/hosts` when the task has its addresses: its host name stands for them, those on the ingress network last. The file
+/// Adds `/etc/hosts` when the task has its addresses: its host name stands for them. The file
 /// stays as it is when a network gets other subnets.
 pub(super) fn add_hosts(files: &mut TaskFiles, assignment: &Assignment, node: IpAddr) {
     let process = &files.process;
@@ -295,13 +303,23 @@ pub(super) fn add_hosts(files: &mut TaskFiles, assignment: &Assignment, node: Ip
         network.is_some_and(|network| network.spec.ingress)
     };
     let task = assignment.get::<Task>(files.id).into_iter();
-    let mut attachments: Vec<_> = task.flat_map(|it| &it.attachments).collect();
-    attachments.sort_by_key(is_ingress);
-    let addresses = attachments.into_iter().flat_map(|it| &it.addresses);
-    let mut addresses: Vec<_> = addresses.copied().collect();
+    let (ingress, others): (Vec<_>, Vec<_>) =
+        task.flat_map(|it| &it.attachments).partition(is_ingress);
+    let mut addresses = Vec::from_iter(others.into_iter().flat_map(|it| it.addresses.clone()));
+    // A server that binds to its host name takes any of them, and no peer reaches one on the ingress network.
     if addresses.is_empty() {
-        addresses = Namespace::at(namespace).outbound_addresses();
-        addresses.truncate(1);
+        let ingress = ingress
+            .into_iter()
+            .flat_map(|it| &it.addresses)
+            .min()
+            .copied();
+        let outbound = || {
+            Namespace::at(namespace)
+                .outbound_addresses()
+                .first()
+                .copied()
+        };
+        addresses.extend(ingress.or_else(outbound));
     }
     let mut process = process.clone();
     if let Some(container) = &mut process.container {
