@@ -6,6 +6,7 @@ mod services;
 use std::collections::BTreeSet;
 
 use api::NodeApi as _;
+use ipnetwork::IpNetwork;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -208,21 +209,34 @@ fn split_volumes(group: &Group, survey: &Survey) -> BTreeSet<String> {
     volumes.filter(is_local).filter_map(obstacle).collect()
 }
 
-/// An obstacle if netd's `own` network cannot stand for that of the swarm.
+/// An obstacle if netd's `own` network has the name or the addresses of one of the swarm, and cannot stand for it.
 pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<String> {
     let subnets = |it: &Value| {
-        Vec::from_iter(
-            items(&it["IPAM"]["Config"])
-                .iter()
-                .map(|it| it["Subnet"].clone()),
-        )
+        let all = items(&it["IPAM"]["Config"]).iter();
+        Vec::<IpNetwork>::from_iter(all.filter_map(|it| text(&it["Subnet"]).parse().ok()))
     };
+    let name = text(&own["Name"]);
+    if network["Name"] != name {
+        let overlaps = |one: &IpNetwork| {
+            subnets(own)
+                .iter()
+                .any(|it| it.contains(one.network()) || one.contains(it.network()))
+        };
+        let is_in_the_way = own["Driver"] == "overlay"
+            && own["Ingress"] != true
+            && subnets(network).iter().any(overlaps);
+        return is_in_the_way.then(|| {
+            format!(
+                "netd's network {name} has addresses of {}: remove it there",
+                text(&network["Name"])
+            )
+        });
+    }
     let is_same = subnets(network).iter().all(|it| subnets(own).contains(it))
         && ["Driver", "Internal", "Attachable"]
             .iter()
             .all(|it| own[it] == network[it])
         && (network["Options"]["encrypted"].is_null() || !own["Options"]["encrypted"].is_null());
-    let name = text(&own["Name"]);
     (!is_same).then(|| format!("netd has a network {name} with other settings: remove it there"))
 }
 
@@ -353,6 +367,7 @@ impl Migration {
             next: next(groups, survey),
         };
         let volumes = self.netd.cluster_volumes().await?;
+        let networks: Vec<Value> = Call::get("/networks").to(&self.netd).await?;
         for group in groups {
             let mut all = Vec::new();
             for (name, member) in &group.services {
@@ -377,11 +392,10 @@ impl Migration {
                         .networks_of(service)
                         .filter(|it| it["Driver"] == "overlay")
                     {
-                        let own = self.own_network(network).await?;
-                        shown
-                            .remarks
-                            .blockers
-                            .extend(own.and_then(|it| network_conflict(network, &it)));
+                        let conflicts = networks
+                            .iter()
+                            .filter_map(|it| network_conflict(network, it));
+                        shown.remarks.blockers.extend(conflicts);
                     }
                     self.examine_tasks(survey, service, &mut shown.remarks)
                         .await?;

@@ -112,6 +112,13 @@ impl Migration {
                 ));
             }
         }
+        let data = survey.secrets.iter().chain(&survey.configs);
+        let names = list(data.filter(|it| !used.contains(&*it.id)).map(Object::name));
+        if !names.is_empty() {
+            (self.report)(format!(
+                "copying the secrets and configs of no service: {names}"
+            ));
+        }
         self.copy_node_specs(survey).await?;
         self.copy_objects(survey, secrets, |id| !used.contains(id))
             .await

@@ -338,10 +338,12 @@ start loose --network near --endpoint-mode dnsrr --publish published=8081,target
 is_ready() { swarm service ls | grep 'loose .*1/1'; }
 eventually is_ready
 netctl network create near >/dev/null
-refuses 'network near with other settings' migrate plan
-netctl network rm near >/dev/null
+netctl network create --subnet 10.77.0.0/25 former >/dev/null
+refuses 'network near with other settings*network former has addresses of near' migrate plan
+netctl network rm near former >/dev/null
 prints '*side by side*gateway 10.77.0.1 in netd*runs in netd' migrate move loose
 (($(netctl service ps --quiet loose | wc -l) == 1)) || fail 'the task has been replaced'
+prints '10.77.0.*' netctl exec loose.1 sh -c 'grep "$(hostname)" /etc/hosts | tail -n 1'
 prints 0 service loose '{{len .Spec.TaskTemplate.Placement.Constraints}}'
 docker run -d --name guest --network near --stop-signal KILL "$(service loose '{{.Spec.TaskTemplate.ContainerSpec.Image}}')" >/dev/null
 refuses 'container guest on n1 stays in netd' migrate back loose
