@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::ALLOW_FROM;
 
-use crate::lower::dns_label;
 use crate::merge::merge;
-use crate::schema::SERVICE;
+use crate::schema::{SERVICE, dns_label};
 use crate::tree::Node;
 
-/// Applies them to the merged documents of a stack.
+/// Applies them to the documents of a stack that are merged so far.
 pub(crate) fn apply(root: &mut Node, stack: &str) {
     for (key, target) in service_pairs(&root["services"]) {
         let services = root.entry("services");

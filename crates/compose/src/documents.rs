@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use crate::amend;
 use crate::canonical::{Checker, Scope};
 use crate::files::FileKind;
 use crate::merge::{merge, settle};
@@ -79,6 +80,9 @@ pub(crate) fn combine(
             }
             merge(&mut project, included, PROJECT);
             merge(&mut project, document, PROJECT);
+            if let Some(stack) = scope.variables.get(variables::NAME_VARIABLE) {
+                amend::apply(&mut project, stack);
+            }
         }
         including.pop();
     }

@@ -9,7 +9,7 @@ use crate::problem::{Cause, Error, Location, Result};
 use crate::project::Project;
 use crate::reader::{Reader, resolve};
 use crate::tree::Node;
-use crate::variables::{Variables, interpolate};
+use crate::variables::{NAME_VARIABLE, Variables, interpolate};
 use crate::{complete, documents};
 
 const DEFAULT_FILES: [&str; 4] = [
@@ -25,7 +25,6 @@ const OVERRIDE_FILES: [&str; 4] = [
     "docker-compose.override.yaml",
 ];
 const STANDARD_INPUT: &str = "-";
-const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 
 /// The inputs of [`load`] besides the files.
 #[derive(Clone, Debug, Default)]
@@ -134,7 +133,6 @@ fn read(reader: &mut Reader<'_>, options: &Options) -> Result<Project> {
             profiles.extend(split(&variables, "COMPOSE_PROFILES", ",").map(str::to_owned));
         }
         root.set("name", name.as_str());
-        crate::amend::apply(&mut root, &name);
         complete::select(reader, &mut root, &profiles, &options.services)?;
         complete::complete(reader, &mut root, scope)?;
     }

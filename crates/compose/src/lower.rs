@@ -24,7 +24,7 @@ use crate::files::Files;
 use crate::problem::{Cause, Error, Problem, Result};
 use crate::project::Project;
 use crate::reader::Reader;
-use crate::schema::PROJECT;
+use crate::schema::{PROJECT, dns_label};
 use crate::shape::{Shape, Support};
 use crate::site::Site;
 use crate::tree::{Node, Value};
@@ -136,13 +136,6 @@ impl Lowering<'_> {
     fn service_name(&self, key: &str) -> String {
         dns_label(&format!("{}_{key}", self.stack))
     }
-}
-
-/// Names of services and networks are one label of DNS.
-pub(crate) fn dns_label(name: &str) -> String {
-    name.replace('.', "-")
-        .trim_end_matches(['-', '_'])
-        .to_owned()
 }
 
 /// Whether managers take a text as the name of an object, or as an alias.

@@ -423,3 +423,10 @@ fn port_identity(port: &Node) -> String {
     let (published, target) = (port["published"].as_str(), port["target"].integer());
     format!("{address} {published} {target:?} {protocol}")
 }
+
+/// Names of services and networks are one label of DNS.
+pub(crate) fn dns_label(name: &str) -> String {
+    name.replace('.', "-")
+        .trim_end_matches(['-', '_'])
+        .to_owned()
+}

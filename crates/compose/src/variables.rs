@@ -7,6 +7,9 @@ use crate::problem::{Cause, Location, Result};
 use crate::reader::{MAX_DEPTH, Reader};
 use crate::tree::{NODE_BYTES, Node, Value};
 
+/// The variable with the name of the stack.
+pub(crate) const NAME_VARIABLE: &str = "COMPOSE_PROJECT_NAME";
+
 pub(crate) type Variables = BTreeMap<String, String>;
 
 /// Sets of variables; the first one that has a name wins.

@@ -149,7 +149,7 @@ pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Ve
             Some(key) => lines.push(format!("  {key}:")),
             // Its key is not known, and a deploy goes by the name.
             None => lines.extend([
-                format!("  list-of-{name}:"),
+                format!("  list-of-{name}: # for `docker stack deploy`, copy this list into the stack's file"),
                 format!("    name: \"{name}\""),
             ]),
         }

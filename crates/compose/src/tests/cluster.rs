@@ -24,13 +24,16 @@ fn warnings(deployment: &Deployment) -> String {
 
 #[test]
 fn a_suggested_policy_finds_services_and_networks_by_their_names() {
-    let text = "services: {php8.2: {image: x, networks: [a, b]}}
-networks: {a: {name: backend, driver_opts: {netd.allow.from: api}}, b: {name: shop_other}}
+    let text = "services: {php8.2: {image: x, networks: [a, b, c]}}
+networks: {c: {}, a: {name: backend, driver_opts: {netd.allow.from: api}}, b: {name: shop_other}}
 #> compose.override.yml
 services: {php8-2: {deploy: {labels: {netd.allow.to: none}}}}
 networks:
   list-of-backend: {name: backend, driver_opts: {netd.allow.from: 'api, mon'}}
   other: {driver_opts: {netd.allow.from: web}}
+  list-of-last: {name: shop_c, driver_opts: {netd.allow.from: web}}
+---
+networks: {c: {driver_opts: {netd.allow.from: none}}}
 ";
     let stack = deploy(text).unwrap().spec;
     assert_eq!(stack.services[0].labels[api::ALLOW_TO], "none");
@@ -38,7 +41,7 @@ networks:
         .networks
         .iter()
         .map(|it| &it.driver_options[api::ALLOW_FROM]);
-    assert_eq!(Vec::from_iter(lists), ["api, mon", "web"]);
+    assert_eq!(Vec::from_iter(lists), ["api, mon", "none", "web"]);
 }
 
 #[test]
