@@ -401,6 +401,12 @@ impl Migration {
             }) {
                 remarks.object(&self.options, "labels", format!("{name} is placed by the label {key}, which differs on {node} in the swarm: see `docker node update`"));
             }
+            if member.volumes.iter().any(|it| it.node == *node) {
+                let images: Vec<Value> = self
+                    .dockerd(&machine.node, Call::get("/images/json"))
+                    .await?;
+                remarks.blockers.extend(images.is_empty().then(|| format!("dockerd on {node} needs an image to keep returned volumes from prunes: pull or load {image}")));
+            }
             let is_allowed = spec::allows(&service.spec, theirs);
             let lack = if !is_allowed {
                 Some("its constraints exclude the node".to_owned())

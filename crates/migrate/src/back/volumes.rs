@@ -7,7 +7,7 @@ use api::NodeApi as _;
 use crate::data::{has_volumes_by_slot, locate, names};
 use crate::error::{Error, Result};
 use crate::journal::{Group, Member, Phase, VolumeCopy};
-use crate::objects::list;
+use crate::objects::{Object, list};
 use crate::session::Migration;
 use crate::spec;
 use crate::survey::Survey;
@@ -64,7 +64,7 @@ impl Migration {
                 .filter(|it| it.service == *name && it.state == "running");
             let runners = BTreeSet::from_iter(runners.map(|it| it.node.clone()));
             if group.phase == Phase::Moved && member.is_loose && !runners.is_empty() {
-                member.nodes = runners;
+                member.nodes = places(survey, service, runners);
             }
             check_copies(
                 &copies,
@@ -140,6 +140,19 @@ impl Migration {
         }
         Ok(())
     }
+}
+
+/// Those of the nodes of its tasks on which a service without data starts in the swarm. Reservations alone need no inactive one.
+fn places(survey: &Survey, service: &Object, mut nodes: BTreeSet<String>) -> BTreeSet<String> {
+    if !survey.is_on_host(service) && spec::host_ports(&service.spec).next().is_none() {
+        let inactive = survey
+            .members()
+            .filter(|it| it.0.spec["Availability"] != "active");
+        for (_, machine) in inactive {
+            nodes.remove(&machine.node.name);
+        }
+    }
+    nodes
 }
 
 /// Readers make empty copies on nodes where a service with fixed nodes has never run.
