@@ -15,7 +15,7 @@ use model::edge::{ForwardedPorts, port_names};
 use model::spec::ServiceSpec;
 use model::steering::Prefer;
 use model::{Algorithm, PublishMode, ServiceName};
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
 use self::claims::Claims;
@@ -23,6 +23,8 @@ use crate::refusal::Refusal;
 use crate::{Handle, ThisNode};
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for which the removal of a node waits for the moves of its addresses.
+const VACATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refusal> {
     let state = agent.manager()?.latest().await?;
@@ -158,21 +160,23 @@ pub(super) fn losses_without(agent: &Handle, node: &str) -> Vec<String> {
 
 /// Moves the addresses of a live node to standbys, which would notice its removal only after seconds. Returns the failures.
 pub(super) async fn vacate(agent: &ThisNode, node: &str) -> Vec<String> {
-    let mut failures = Vec::new();
-    for (address, spec) in agent.containers.assigned().get().edge().addresses {
+    let addresses = agent.containers.assigned().get().edge().addresses;
+    let moves = addresses.into_iter().filter_map(|(address, spec)| {
         let claims = Claims::of(agent, address);
-        let standby = claims
+        let mut standbys = claims
             .alive
             .iter()
-            .find(|it| it.1.stance == Stance::Standby);
-        if let Some((heir, _)) =
-            standby.filter(|_| !spec.is_on_all && claims.holder_names() == [node])
-            && let Err(error) = move_to(agent, &address.to_string(), heir).await
-        {
-            failures.push(error.to_string());
-        }
-    }
-    failures
+            .filter(|it| it.1.stance == Stance::Standby);
+        let (agent, heir) = (agent.clone(), standbys.next()?.0.clone());
+        (!spec.is_on_all && claims.holder_names() == [node]).then_some(async move {
+            match timeout(VACATE_TIMEOUT, move_to(&agent, &address.to_string(), &heir)).await {
+                Ok(moved) => moved.err().map(|it| it.to_string()),
+                Err(_) => Some(format!("address {address} has not reached {heir} yet")),
+            }
+        })
+    });
+    let failures = JoinSet::from_iter(moves).join_all().await;
+    failures.into_iter().flatten().collect()
 }
 
 /// The machines that answer for addresses in place of a live node, as a removed holder may. No command reaches those.

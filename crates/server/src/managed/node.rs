@@ -141,6 +141,7 @@ pub(crate) async fn force_remove(agent: &ThisNode, name: &str) -> Result<api::Ac
     let mut warnings = removal_warnings(agent, &state, name);
     let remove = |draft: &mut _, id| command::remove_node(draft, id, Removal::Forced);
     if let Ok(node) = state.find::<control::Node>(name)
+        && node.is_present()
         && remove(&mut control::Draft::new(&state, manager.now(), 0), node.id).is_ok()
     {
         warnings.extend(super::address::vacate(agent, &node.description.hostname).await);

@@ -49,10 +49,13 @@ impl Address {
         self.claim.term = term;
         if is_new {
             self.probed = now;
-            self.is_stand_in = term != spec.move_term
-                && peers.iter().any(|it| !it.is_alive && it.claim.is_holder());
+            let lost = || peers.iter().filter(|it| !it.is_alive);
+            self.is_stand_in = lost().any(|it| it.claim.is_holder())
+                && lost().any(|it| it.offer.is_some_and(|it| it.has_tasks));
         }
-        self.is_stand_in = self.is_stand_in && !round.nodes.lost_with_all_tasks().is_empty();
+        self.is_stand_in = self.is_stand_in
+            && term != spec.move_term
+            && !round.nodes.lost_with_all_tasks().is_empty();
         let company = Vec::from_iter(alive().map(|it| (it.name.clone(), it.claim.is_holder())));
         // The other side may have taken over.
         let has_shrunk = company.len() < self.company.len();
