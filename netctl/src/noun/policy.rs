@@ -99,6 +99,15 @@ impl Shown for PolicySuggestion {
     }
 }
 
+/// A name as a key of YAML, in quotes if it could be a number or a truth value.
+fn key(name: &str) -> String {
+    let words = ["true", "false", "null", "yes", "no", "on", "off", "y", "n"];
+    if name.starts_with(char::is_alphabetic) && !words.contains(&&*name.to_lowercase()) {
+        return name.to_owned();
+    }
+    format!("\"{name}\"")
+}
+
 /// A Compose file with the labels, in which the services of `stack` have their short names.
 pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Vec<String> {
     let head = "# Rules for the observed traffic. Add those for rare connections here: these lists replace those of earlier files.".to_owned();
@@ -120,7 +129,7 @@ pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Ve
         [
             format!(
                 "  {}:{}",
-                it.service.strip_prefix(&prefix).unwrap_or(&it.service),
+                key(it.service.strip_prefix(&prefix).unwrap_or(&it.service)),
                 observed.unwrap_or_default()
             ),
             "    deploy:".to_owned(),
@@ -133,7 +142,7 @@ pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Ve
     let mut lines = vec![head, version, "services:".to_owned()];
     lines.extend(services);
     for (name, labels) in &suggestion.enforced {
-        let name = name.strip_prefix(&prefix).unwrap_or(name);
+        let name = key(name.strip_prefix(&prefix).unwrap_or(name));
         lines.push(format!("  {name}: # not under audit"));
         lines.extend(["    deploy:", "      labels:"].map(str::to_owned));
         lines.extend(
@@ -146,7 +155,7 @@ pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Ve
     lines.extend((!suggestion.networks.is_empty()).then(|| "networks:".to_owned()));
     for (name, rules) in &suggestion.networks {
         match name.strip_prefix(&prefix) {
-            Some(key) => lines.push(format!("  {key}:")),
+            Some(name) => lines.push(format!("  {}:", key(name))),
             // Its key is not known, and a deploy goes by the name.
             None => lines.extend([
                 format!("  list-of-{name}: # for `docker stack deploy`, copy this list into the stack's file"),
