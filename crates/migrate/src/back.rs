@@ -9,7 +9,7 @@ use std::time::Duration;
 use api::{NodeApi as _, Resource};
 use model::steering::Handover;
 
-use crate::data::{idle_copies, other_copies};
+use crate::data::{idle_copies, other_copies, stop_order};
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::{service_of_task, text};
@@ -150,14 +150,20 @@ impl Migration {
     }
 
     async fn remove_services(&self, survey: &Survey, group: &Group) -> Result<()> {
-        let services = self.services(Side::Netd, group).await?;
-        if !services.is_empty() {
+        if !self.services(Side::Netd, group).await?.is_empty() {
             (self.report)(format!(
                 "{}: removing the services from netd, with their logs",
                 group.name()
             ));
         }
-        for service in services {
+        for part in stop_order(group, survey) {
+            self.remove_at_once(survey, &part).await?;
+        }
+        self.await_ports(survey, group, |_| false).await
+    }
+
+    async fn remove_at_once(&self, survey: &Survey, group: &Group) -> Result<()> {
+        for service in self.services(Side::Netd, group).await? {
             self.netd.remove(Resource::Service, &service.id).await?;
         }
         // Binds have no record of their users, so the nodes are asked.
@@ -172,8 +178,7 @@ impl Migration {
             }
             Ok(left)
         })
-        .await?;
-        self.await_ports(survey, group, |_| false).await
+        .await
     }
 
     async fn give_volumes(&self, survey: &Survey, group: &Group) -> Result<()> {

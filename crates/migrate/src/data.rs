@@ -190,6 +190,27 @@ pub(crate) fn idle_copies(group: &Group, survey: &Survey) -> Vec<String> {
     idle
 }
 
+/// The parts of a group in the order of their stops: a client may still write when it gets its signal. Services without
+/// data are first, and those with data that serve only their networks last.
+pub(crate) fn stop_order(group: &Group, survey: &Survey) -> Vec<Group> {
+    let rank = |member: &Member| {
+        let service = survey.service(&member.id)?;
+        let has_data =
+            !member.volumes.is_empty() || binds(&service.spec).any(|it| it["ReadOnly"] != true);
+        has_data
+            .then(|| !member.listeners.is_empty() && items(&service.endpoint["Ports"]).is_empty())
+    };
+    let part = |wanted| {
+        let mut part = group.clone();
+        part.services.retain(|_, it| rank(it) == wanted);
+        (!part.services.is_empty()).then_some(part)
+    };
+    [None, Some(false), Some(true)]
+        .into_iter()
+        .filter_map(part)
+        .collect()
+}
+
 /// The directories of the host that a service has: by binds, and by volumes with `o=bind`.
 pub(crate) fn host_paths(spec: &Value, survey: &Survey) -> BTreeSet<String> {
     let stated = binds(spec).map(|it| text(&it["Source"]).to_owned());

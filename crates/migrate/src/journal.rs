@@ -95,6 +95,9 @@ pub(crate) struct Member {
     /// The TCP ports on which all its tasks have listened.
     #[serde(default)]
     pub(crate) listeners: BTreeSet<u16>,
+    /// Those on 127.0.0.1. In a task of netd, `localhost` is `::1` too.
+    #[serde(default)]
+    pub(crate) local_listeners: BTreeSet<u16>,
     /// The name by which netd finds its image, if that is another.
     pub(crate) image: Option<String>,
     /// The ID of the image that its tasks have run in the swarm.

@@ -25,6 +25,10 @@ impl Migration {
             let service = survey.service(&member.id);
             let published = service.map_or(&[][..], |it| items(&it.endpoint["Ports"]));
             let is_target = |port: &&u16| published.iter().any(|it| it["TargetPort"] == **port);
+            let local = own
+                .clone()
+                .map(|it| it.local_ports.clone())
+                .reduce(|all, it| &all & &it);
             let served = own.map(|it| {
                 let bound = it.bound_ports.iter().filter(is_target);
                 BTreeSet::from_iter(it.ports.iter().chain(bound).copied())
@@ -34,6 +38,7 @@ impl Migration {
             let is_on_host = service.is_some_and(|it| survey.is_on_host(it));
             let is_known = member.running > 0 && !is_on_host;
             member.listeners = common.filter(|_| is_known).unwrap_or_default();
+            member.local_listeners = local.filter(|_| is_known).unwrap_or_default();
         }
         Ok(())
     }
@@ -80,9 +85,20 @@ fn late(all: &[Listener], name: &str, member: &Member) -> Option<String> {
         let has_port = |it: &&Listener| it.ports.contains(port) || it.bound_ports.contains(port);
         !own.is_empty() && own.iter().all(has_port)
     };
-    let port = member.listeners.iter().find(|it| !is_served(it))?;
+    let is_local = |port: &&u16| {
+        own.iter()
+            .all(|it| it.ports.contains(port) || it.local_ports.contains(port))
+    };
+    let local = || {
+        Some((
+            member.local_listeners.iter().find(|it| !is_local(it))?,
+            "127.0.0.1, not `localhost`,",
+        ))
+    };
+    let port = member.listeners.iter().find(|it| !is_served(it));
+    let (port, address) = port.map(|it| (it, "0.0.0.0 or `::`")).or_else(local)?;
     (member.replicas != Some(0)).then(|| {
-        format!("{name} does not listen on port {port} in all tasks: it needs 0.0.0.0 or `::` there (or use --ignore listeners)")
+        format!("{name} does not listen on port {port} in all tasks: it needs {address} there (or use --ignore listeners)")
     })
 }
 
@@ -94,18 +110,20 @@ mod tests {
     fn a_service_is_late_without_a_task_or_with_one_that_lacks_a_port() {
         let member = Member {
             listeners: [80].into(),
+            local_listeners: [3000].into(),
             ..Member::default()
         };
         let is_late = |tasks: &[&[u16]]| {
             let task = |ports: &&[u16]| Listener {
                 task: "web.1.a".to_owned(),
                 is_in_netd: true,
-                ports: ports.iter().copied().collect(),
+                ports: ports.iter().copied().filter(|it| *it <= 1023).collect(),
                 bound_ports: BTreeSet::new(),
+                local_ports: ports.iter().copied().filter(|it| *it > 1023).collect(),
             };
             late(&Vec::from_iter(tasks.iter().map(task)), "web", &member).is_some()
         };
-        assert!(is_late(&[]) && is_late(&[&[80], &[81]]));
-        assert!(!is_late(&[&[80], &[80, 81]]));
+        assert!(is_late(&[]) && is_late(&[&[80, 3000], &[81, 3000]]) && is_late(&[&[80]]));
+        assert!(!is_late(&[&[80, 3000], &[80, 81, 3000]]));
     }
 }

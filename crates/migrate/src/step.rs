@@ -123,6 +123,8 @@ pub(crate) struct Listener {
     pub(crate) ports: BTreeSet<u16>,
     /// On one address. In netd only that of published ports counts.
     pub(crate) bound_ports: BTreeSet<u16>,
+    /// On 127.0.0.1.
+    pub(crate) local_ports: BTreeSet<u16>,
 }
 
 /// The objects of a dockerd that must get no twin in netd.

@@ -11,6 +11,7 @@ use model::steering::Handover;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::data::stop_order;
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::Group;
@@ -235,6 +236,13 @@ impl Migration {
 
     /// Stops the swarm's tasks, and sees their containers end. Jobs stay as they are: any update would run them.
     pub(crate) async fn park(&self, survey: &Survey, group: &Group) -> Result<()> {
+        for part in stop_order(group, survey) {
+            self.park_at_once(survey, &part).await?;
+        }
+        Ok(())
+    }
+
+    async fn park_at_once(&self, survey: &Survey, group: &Group) -> Result<()> {
         let swarm = Side::Swarm(survey.manager());
         let mut services = self.services(swarm, group).await?;
         services.retain(|it| !spec::is_job(&it.spec) && !spec::is_parked(&it.spec));

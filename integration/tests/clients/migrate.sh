@@ -284,16 +284,20 @@ migrate back large --ignore store >&2
 in_swarm n1 store ls /data/file >&2
 swarm service rm store app >/dev/null
 
-# A stop may empty a volume, and a service that waits for one must not get it.
-start spool --constraint node.hostname==n1 --mount src=spool,dst=/data --stop-signal TERM --entrypoint sh web:1 -c \
-    'trap "rm /data/lock; exit" TERM; echo 1 >/data/lock; sleep 600 & wait'
-eventually prints 1/1 swarm service ls -f name=spool --format '{{.Replicas}}'
+# A service with data stops last, and may empty its volume then. A service that waits for one must not get it.
+stopping() { start "$1" --label com.docker.stack.namespace=spool --constraint node.hostname==n1 --stop-signal TERM "${@:3}" web:1 sh -c "$2; sleep 600 & wait"; }
+stopping spool 'trap "rm /data/lock; exit" TERM; echo 1 >/data/lock' --mount src=spool,dst=/data
+stopping spooler 'trap "sleep 3; exit" TERM'
+eventually prints '1/1 1/1' sorted swarm service ls -f name=spool --format '{{.Replicas}}'
 migrate move spool >&2
+ends() { swarm events --since 1h --until "$(date +%s)" -f event=die --format '{{index .Actor.Attributes "com.docker.swarm.service.name"}}' | grep spool | xargs; }
+eventually prints '* *' ends
+[[ $(ends) == 'spooler spool' ]] || fail 'the service with data has stopped before its client'
 start twin --mount src=spool,dst=/data web:1
 refuses "the swarm's twin waits for volume spool" migrate back spool
 swarm service rm twin >/dev/null
 migrate back spool >&2
-swarm service rm spool >/dev/null
+swarm service rm spool spooler >/dev/null
 
 # The returned volume of a job outlives a prune.
 start dump --mode replicated-job --constraint node.hostname==n1 --mount src=dumps,dst=/data web:1 touch /data/file

@@ -1,7 +1,7 @@
 //! The things that dockerd's API does not show: the sockets of its containers and of their node, and the files of their logs.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -57,6 +57,7 @@ pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
                 is_in_netd,
                 ports: ports(&|it| it.is_unspecified()),
                 bound_ports: ports(&is_reached),
+                local_ports: ports(&|it| it == Ipv4Addr::LOCALHOST),
             }
         };
         Ok(theirs.chain(own).map(listener).collect())
