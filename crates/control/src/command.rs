@@ -38,7 +38,9 @@ pub use edge::holders::{
     AddressLoss, AddressReport, address_losses, left_servers, local_servers, unreached_services,
     withheld_ports,
 };
-pub use edge::ports::{ADDRESS_PORTS_SINCE, address_warnings, new_exposures, set_address_ports};
+pub use edge::ports::{
+    ADDRESS_PORTS_SINCE, address_warnings, admit_nodes, new_exposures, set_address_ports,
+};
 pub use edge::reach::reach_warnings;
 pub use edge::{BadEdge, block, create_address, move_address, remove_address, unblock};
 pub use error::{CommandError, CommandErrorKind};

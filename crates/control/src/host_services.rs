@@ -71,47 +71,72 @@ fn places(state: &State, address: &FloatingAddress, service: &Service) -> Places
     })
 }
 
-/// Withholds the nodes whose own description, as at a join, would end the privacy of one of the `services`.
+/// Withholds the nodes that would end the privacy of one of the `services` without a command: by an interface that they may
+/// get at any time, or by their own description, as at a join.
 fn admit(draft: &Draft, address: IpAddr, floating: &mut FloatingAddress, services: &[&Service]) {
     let has_subnet = |node: &Node| {
         let networks = node.description.host_networks();
         networks.is_some_and(|it| it.overlapping(address.into()).is_some())
     };
-    // A node has no name before its first session.
-    let is_known = |node: &&Node| !node.description.hostname.is_empty();
-    let unplugged = floating.unplugged.clone();
-    let is_near = |it: &Node| has_subnet(it) || unplugged.contains(&it.id);
-    // All nodes are visited once, and only if one has changed.
-    let mut privacy = None;
+    let mut described = Vec::new();
     for id in draft.changed(Kind::Node) {
         let [before, now] =
             [draft.base(), draft].map(|it| it.get::<Node>(id).map(AsRef::as_ref).filter(is_known));
         let Some(node) = now else {
             floating.withheld.remove(&id);
-            floating.unplugged.remove(&id);
+            floating.connected.remove(&id);
             continue;
         };
-        if before.is_some_and(|it| it.description == node.description) {
-            continue;
-        }
-        if services.iter().any(|it| may_run(node, it)) && floating.admits(node) {
-            let (is_routed, private) = privacy.get_or_insert_with(|| {
-                let nodes = draft.base().all::<Node>().map(AsRef::as_ref);
-                let nodes = Vec::from_iter(nodes.filter(is_known));
-                let is_routed = floating.is_on_all || !nodes.iter().any(|it| is_near(it));
-                let fits = |it: &Node| floating.admits(it) && (is_routed || is_near(it));
-                (is_routed, private_services(services, &nodes, fits))
-            });
-            if (*is_routed || is_near(node)) && private.iter().any(|it| may_run(node, it)) {
-                floating.withheld.insert(id);
-            }
-        }
-        if has_subnet(node) {
-            floating.unplugged.remove(&id);
-        } else if before.is_some_and(has_subnet) {
-            floating.unplugged.insert(id);
+        if before.is_none_or(|it| it.description != node.description) {
+            described.push(node);
+            floating
+                .connected
+                .extend(before.filter(|it| has_subnet(it)).map(|it| it.id));
+        } else if before.is_some_and(|it| !meets(it, &floating.constraints))
+            && floating.admits(node)
+        {
+            // The command has shown what that opens.
+            floating.connected.insert(id);
         }
     }
+    if services.is_empty() && floating.withheld.is_empty() {
+        return;
+    }
+    let [earlier, nodes] = [draft.base(), draft]
+        .map(|it| Vec::from_iter(it.all::<Node>().map(AsRef::as_ref).filter(is_known)));
+    let on_link = BTreeSet::from_iter(nodes.iter().filter(|it| has_subnet(it)).map(|it| it.id));
+    let is_routed = floating.interface.is_none() && (floating.is_on_all || on_link.is_empty());
+    let is_near =
+        |it: &Node| is_routed || on_link.contains(&it.id) || floating.connected.contains(&it.id);
+    let private = |nodes: &[&Node], is_near: &dyn Fn(&Node) -> bool| {
+        private_services(services, nodes, |it| floating.admits(it) && is_near(it))
+    };
+    let opens = |node: &Node, private: &[&Service]| {
+        meets(node, &floating.constraints) && private.iter().any(|it| may_run(node, it))
+    };
+    let mut withheld = floating.withheld.clone();
+    if !described.is_empty() {
+        let was_near =
+            |it: &Node| is_routed || has_subnet(it) || floating.connected.contains(&it.id);
+        let private = private(&earlier, &was_near);
+        withheld.extend(
+            described
+                .iter()
+                .filter(|it| opens(it, &private))
+                .map(|it| it.id),
+        );
+    }
+    let private = private(&nodes, &is_near);
+    for node in nodes.iter().filter(|it| !is_near(it)) {
+        withheld.remove(&node.id);
+        withheld.extend(opens(node, &private).then_some(node.id));
+    }
+    floating.withheld = withheld;
+}
+
+/// A node has no name before its first session.
+fn is_known(node: &&Node) -> bool {
+    !node.description.hostname.is_empty()
 }
 
 /// The services that may run only on nodes that are not eligible. Neither they nor the address are waiting for a node.
@@ -139,7 +164,7 @@ mod tests {
     use model::spec::PublishSpec;
 
     use super::*;
-    use crate::command::{ADDRESS_PORTS_SINCE, create_address, set_address_ports};
+    use crate::command::{ADDRESS_PORTS_SINCE, admit_nodes, create_address};
     use crate::testing::{World, node, port, service};
 
     const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(198, 51, 100, 50));
@@ -202,18 +227,35 @@ mod tests {
             world.put(node(3));
             world.decide(plug(1, true));
             world.decide(plug(3, has_had));
-            assert!(is_n3_admitted(&mut world, plug(3, false)));
-            assert_eq!(is_n3_admitted(&mut world, plug(3, true)), has_had);
+            for has_subnet in [false, true] {
+                assert_eq!(is_n3_admitted(&mut world, plug(3, has_subnet)), has_had);
+            }
         }
     }
 
     #[test]
-    fn a_node_is_withheld_until_the_ports_are_stated() {
+    fn a_node_is_withheld_until_a_command_admits_it() {
         let mut world = world("node.hostname!=n1");
         assert!(!is_n3_admitted(&mut world, |it| it.put(node(3))));
         assert!(!is_n3_admitted(&mut world, |it| it.remove::<Service>(Id::new(9))));
         assert!(is_n3_admitted(&mut world, |it| {
-            set_address_ports(it, ADDRESS, ForwardedPorts::All).unwrap();
+            admit_nodes(it, ADDRESS, &["n3".to_owned()].into()).unwrap();
+        }));
+    }
+
+    #[test]
+    fn a_node_without_the_interface_is_withheld_for_as_long_as_it_has_a_private_service() {
+        let mut world = world("node.hostname==n3");
+        world.put(node(3));
+        assert!(!is_n3_admitted(&mut world, |draft| {
+            draft.change(Edge::ID, |it: &mut Edge| {
+                it.addresses.get_mut(&ADDRESS).unwrap().interface = Some("pub".to_owned());
+            });
+            admit_nodes(draft, ADDRESS, &["n1".to_owned()].into()).unwrap();
+        }));
+        assert!(is_n3_admitted(&mut world, |it| {
+            it.remove::<Service>(Id::new(9));
+            it.put(node(4));
         }));
     }
 }

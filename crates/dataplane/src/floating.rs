@@ -144,6 +144,19 @@ impl Host {
         self.others.iter().any(|it| it.address.contains(address))
     }
 
+    /// Whether an address of the node is on this interface.
+    #[must_use]
+    pub fn is_on(&self, address: IpAddr, interface: &Interface) -> bool {
+        self.others
+            .iter()
+            .any(|it| it.address.ip() == address && it.index == interface.0.index)
+    }
+
+    /// The number of packets that an interface has received, if the kernel tells that.
+    pub async fn received(&self, interface: &Interface) -> Option<u64> {
+        self.netlink.received(interface.0.index).await
+    }
+
     /// The Ethernet addresses of the node's interfaces.
     ///
     /// # Errors
@@ -312,6 +325,19 @@ pub fn machine_name(mac: Mac) -> String {
 }
 
 impl Interface {
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.0.name
+    }
+
+    /// Broadcasts a frame that no neighbour answers or remembers.
+    ///
+    /// # Errors
+    /// When it cannot be sent.
+    pub fn hail(&self) -> io::Result<()> {
+        self.ethernet().map_or(Ok(()), neighbours::hail)
+    }
+
     /// Tells the neighbours that the address is here.
     ///
     /// # Errors

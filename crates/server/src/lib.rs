@@ -56,6 +56,7 @@ mod volume;
 
 pub use docker_cluster::{Strategy, cluster_router};
 pub use handle::{Handle, Parts};
+pub use managed::address::interfaces::record_interfaces;
 pub use managed::backup::driver::run_backups;
 pub use server::{BindError, Server};
 pub use this_node::ThisNode;

@@ -1,5 +1,6 @@
 //! Floating addresses: moves, drains, partitions and losses under established connections.
 
+mod links;
 mod paths;
 
 use std::fs;

@@ -6,6 +6,7 @@
 mod address;
 mod hook;
 pub(crate) mod keeper;
+mod links;
 mod listeners;
 mod nodes;
 mod paths;
@@ -32,6 +33,7 @@ use tracing::{error, warn};
 use self::address::Address;
 use self::hook::Hook;
 use self::keeper::{Keeper, Standbys};
+use self::links::Links;
 use self::listeners::Listeners;
 use self::nodes::Nodes;
 use self::paths::Paths;
@@ -77,6 +79,7 @@ pub(super) async fn run(
             eligible,
             probed: Arc::default(),
             paths: Paths::default(),
+            links: Links::default(),
             listeners: Listeners::default(),
             holders: watch::Sender::default(),
         },
@@ -136,6 +139,7 @@ struct Holder {
     /// Notified at the end of a probe.
     probed: Arc<Notify>,
     paths: Paths,
+    links: Links,
     listeners: Listeners,
     holders: watch::Sender<BTreeMap<IpAddr, Holders>>,
 }
@@ -172,6 +176,7 @@ impl Holder {
         }
         let mut round = Round {
             paths: &self.paths,
+            links: &mut self.links,
             host: &mut self.host,
             wanted,
             nodes: &nodes,

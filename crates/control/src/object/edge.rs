@@ -45,12 +45,12 @@ pub struct FloatingAddress {
     /// Those of the services with such ports, by name.
     #[serde(default)]
     pub places: BTreeMap<String, Places>,
-    /// The nodes that have become fit for it without a command, and with which it would forward to a private service.
+    /// The nodes with which it would forward to a private service, and that no command has admitted.
     #[serde(default)]
     pub withheld: BTreeSet<Id>,
-    /// The nodes that have lost its subnet. Their return is no news.
+    /// The nodes that are known to have had an interface for it. Their return is no news.
     #[serde(default)]
-    pub unplugged: BTreeSet<Id>,
+    pub connected: BTreeSet<Id>,
 }
 
 impl FloatingAddress {

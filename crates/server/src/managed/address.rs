@@ -1,6 +1,7 @@
 //! Floating addresses: managers keep the list, and gossip tells who holds them.
 
 mod claims;
+pub(crate) mod interfaces;
 pub(super) mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -213,10 +214,10 @@ pub(crate) async fn update(
     let (manager, address) = (agent.manager()?, read(name)?);
     let ports = read_ports(update.ports.as_deref())?;
     let before = manager.latest().await?;
-    let stored = manager
+    manager
         .command(|draft| command::set_address_ports(draft, address, ports.clone()))
         .await?;
-    let claims = Claims::of(agent, address);
+    let (stored, claims) = interfaces::admit(agent, address).await?;
     let mut warnings = port_warnings(&manager.state(), address, &stored, &claims);
     let mut exposed = command::new_exposures(&before, address, &stored);
     exposed.retain(|it| !warnings.contains(it));
@@ -316,7 +317,9 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
         }
         command::set_address_ports(draft, address, ports.clone())
     });
-    let stored = creating.await?;
+    creating.await?;
+    Claims::wait(agent, address, |it| it.is_complete).await;
+    let (stored, _) = interfaces::admit(agent, address).await?;
     let is_settled = |it: &Claims| {
         it.is_complete && !it.awaits_hook() && (it.holders().next().is_some() || it.is_hopeless())
     };

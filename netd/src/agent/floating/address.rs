@@ -211,8 +211,8 @@ impl Address {
             .as_ref()
             .filter(|it| !is_last || *it != Floating::DRAINED)
         {
-            if reason == Floating::DRAINED {
-                // Other nodes take that reason for a sign that it has an interface.
+            if reason != Floating::UNMATCHED {
+                // Other nodes take any other reason for a sign that it has an interface.
                 self.interface(spec, round).await.map_err(Stance::Unfit)?;
             }
             return Err(Stance::Unfit(reason.clone()));
@@ -238,6 +238,12 @@ impl Address {
             (self.known_since, self.was_cut_off) = (Instant::now(), true);
             Stance::Unfit(reason)
         })?;
+
+        let heard = match &self.hook {
+            None if !spec.is_on_all => round.check_link(&interface, &self.claim, peers).await,
+            _ => Ok(()),
+        };
+        heard.map_err(|it| self.fail(it))?;
 
         let is_warm = self.known_since.elapsed() >= WARM_UP;
         let is_ready = round.wanted.answered.contains(&self.address) && round.nodes.offer.is_some();

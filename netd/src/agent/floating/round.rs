@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use dataplane::floating::{Host, Interface};
-use gossip::floating::{Peer, Stance};
+use gossip::floating::{Claim, Peer, Stance};
 use swim::{Cluster, Presence};
 use tokio::sync::Notify;
 
 use super::Wanted;
+use super::links::Links;
 use super::nodes::Nodes;
 use super::paths::Paths;
 use super::probe::{self, Question};
@@ -18,6 +19,7 @@ pub(super) struct Round<'a> {
     pub(super) nodes: &'a Nodes<'a>,
     pub(super) gossip: &'a Cluster,
     pub(super) paths: &'a Paths,
+    pub(super) links: &'a mut Links,
     /// Whether the host has just been observed.
     pub(super) is_tick: bool,
     /// Starts a round at the end of a probe.
@@ -27,6 +29,23 @@ pub(super) struct Round<'a> {
 }
 
 impl Round<'_> {
+    /// Fails if the link of an interface is dead. Gossip watches its own.
+    pub(super) async fn check_link(
+        &mut self,
+        interface: &Interface,
+        claim: &Claim,
+        peers: &[Peer<'_>],
+    ) -> Result<(), Stance> {
+        if self
+            .wanted
+            .underlay
+            .is_none_or(|it| self.host.is_on(it, interface))
+        {
+            return Ok(());
+        }
+        self.links.check((self.host, interface), claim, peers).await
+    }
+
     pub(super) async fn link(&mut self, interface: &Interface) -> Result<Question, Stance> {
         let macs = match self.macs.take() {
             Some(macs) => macs,

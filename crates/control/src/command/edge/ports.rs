@@ -17,7 +17,7 @@ use crate::state::{Refusal, State};
 /// The first format with them.
 pub const ADDRESS_PORTS_SINCE: Format = Format::new(9);
 
-/// Replaces the ports of an address, admits its withheld nodes, and returns it.
+/// Replaces the ports of an address, and returns it.
 ///
 /// # Errors
 /// When it does not exist, there are too many ports, or a node is not upgraded.
@@ -44,7 +44,32 @@ pub fn set_address_ports(
             .get_mut(&address)
             .ok_or(BadEdge::NoAddress(address))?;
         it.ports = ports;
-        it.withheld.clear();
+        Ok(it.clone())
+    })
+}
+
+/// Records that the nodes with these names have an interface for an address, admits them, and returns it.
+///
+/// # Errors
+/// When it does not exist.
+pub fn admit_nodes(
+    draft: &mut Draft,
+    address: IpAddr,
+    names: &BTreeSet<String>,
+) -> Result<FloatingAddress, CommandError> {
+    // Earlier formats have no such record.
+    let has_record = draft.format() >= ADDRESS_PORTS_SINCE;
+    let nodes = draft
+        .all::<Node>()
+        .filter(|it| has_record && it.is_present() && names.contains(&it.description.hostname));
+    let nodes = BTreeSet::from_iter(nodes.map(|it| it.id));
+    change(draft, |edge| {
+        let it = edge
+            .addresses
+            .get_mut(&address)
+            .ok_or(BadEdge::NoAddress(address))?;
+        it.withheld.retain(|it| !nodes.contains(it));
+        it.connected.extend(nodes);
         Ok(it.clone())
     })
 }

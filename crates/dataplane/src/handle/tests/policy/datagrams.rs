@@ -2,6 +2,9 @@
 
 use super::*;
 
+/// Time in which the verdict on a datagram ends, with the slowest timer.
+const TWO_TICKS: Duration = Duration::from_millis(20);
+
 fn socket(task: &Namespace, port: u16, peer: (u8, u16)) -> UdpSocket {
     let socket = task.enter(|| UdpSocket::bind(("0.0.0.0", port)).unwrap());
     socket.connect((addresses(peer.0)[0], peer.1)).unwrap();
@@ -39,6 +42,7 @@ fn requests_get_replies_at_low_ports_and_answers_keep_no_port_open() {
         }
         desired.policy.rules.clear();
         dataplane.apply(&desired).await.unwrap();
+        std::thread::sleep(TWO_TICKS);
         for (client, server) in &pairs {
             pass(server, client);
             assert!(!is_echoed(client), "{client:?}");
@@ -46,6 +50,26 @@ fn requests_get_replies_at_low_ports_and_answers_keep_no_port_open() {
         echo(&peer);
         for port in [123, 1024, 32_767, 32_768] {
             assert!(is_echoed(&socket(&guarded, port, (1, 80))), "{port}");
+        }
+    });
+}
+
+#[test]
+fn a_verdict_holds_for_one_client_and_port_in_a_burst() {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let tasks = [(); 3].map(|()| Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut desired = services(&tasks.each_ref());
+        let guarded = ("web-2".to_owned(), Enforcement::Enforce);
+        desired.policy.attachments.extend([guarded]);
+        let allowed = rule(Peer::Client(NET, name(1)), Some((UDP, 80, 80)));
+        desired.policy.rules.insert(name(2), vec![allowed]);
+        dataplane.apply(&desired).await.unwrap();
+        echo(&tasks[1]);
+        let [allowed, port, client] = [(0, 80), (0, 81), (2, 80)]
+            .map(|(task, port)| datagrams(&tasks[task], (addresses(2)[0], port).into()));
+        for other in [&port, &client].repeat(20) {
+            assert!(is_echoed(&allowed) && !is_echoed(other), "{other:?}");
         }
     });
 }

@@ -1,0 +1,71 @@
+//! Tells managers which nodes have an interface for an address: a service that may run on none of those is private.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use control::{Edge, FloatingAddress, Node, State, command};
+use gossip::floating::Stance;
+use model::edge::{Floating, ForwardedPorts};
+use tokio::time::sleep;
+
+use super::claims::Claims;
+use crate::ThisNode;
+use crate::refusal::Refusal;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Admits the nodes that have an interface for an address now, and waits until they know that.
+pub(super) async fn admit(
+    agent: &ThisNode,
+    address: IpAddr,
+) -> Result<(FloatingAddress, Claims), Refusal> {
+    let names = Claims::of(agent, address).connected();
+    let stored = agent
+        .manager()?
+        .command(|draft| command::admit_nodes(draft, address, &names))
+        .await?;
+    let withheld = Stance::Unfit(Floating::WITHHELD.to_owned());
+    let is_known = |claims: &Claims| {
+        claims
+            .alive
+            .iter()
+            .all(|it| it.1.stance != withheld || !names.contains(&it.0))
+    };
+    Ok((stored, Claims::wait(agent, address, is_known).await))
+}
+
+/// Runs until netd ends. On the leader it records the nodes that get an interface, unless they are withheld.
+pub async fn record_interfaces(agent: ThisNode) {
+    loop {
+        sleep(INTERVAL).await;
+        let Some(manager) = agent.manager().ok().filter(|it| it.leads()) else {
+            continue;
+        };
+        let state = manager.state();
+        let all = state.all::<Edge>().flat_map(|it| &it.addresses);
+        for (address, floating) in all.filter(|it| it.1.ports != ForwardedPorts::Unset) {
+            let claims = Claims::of(&agent, *address);
+            let connected = claims.connected();
+            let news = |state: &State, floating: &FloatingAddress| {
+                let new = state.all::<Node>().filter(|it| {
+                    it.is_present() && floating.admits(it) && !floating.connected.contains(&it.id)
+                });
+                let names = new.map(|it| it.description.hostname.clone());
+                BTreeSet::from_iter(names.filter(|it| connected.contains(it)))
+            };
+            // At a creation, the first claims would make the other nodes seem to lack one.
+            let is_early = floating.connected.is_empty() && !claims.is_complete;
+            if is_early || news(&state, floating).is_empty() {
+                continue;
+            }
+            let recording = manager.command(|draft| {
+                let now = draft.all::<Edge>().find_map(|it| it.addresses.get(address));
+                let names = now.map(|it| news(draft, it)).unwrap_or_default();
+                command::admit_nodes(draft, *address, &names)
+            });
+            // The next round repeats it.
+            drop(recording.await);
+        }
+    }
+}
