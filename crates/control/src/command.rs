@@ -39,7 +39,8 @@ pub use edge::holders::{
     withheld_ports,
 };
 pub use edge::ports::{
-    ADDRESS_PORTS_SINCE, address_warnings, admit_nodes, new_exposures, set_address_ports,
+    ADDRESS_PORTS_SINCE, address_warnings, admit_nodes, connect_nodes, new_exposures,
+    set_address_ports,
 };
 pub use edge::reach::reach_warnings;
 pub use edge::{BadEdge, block, create_address, move_address, remove_address, unblock};

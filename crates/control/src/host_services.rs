@@ -92,11 +92,6 @@ fn admit(draft: &Draft, address: IpAddr, floating: &mut FloatingAddress, service
             floating
                 .connected
                 .extend(before.filter(|it| has_subnet(it)).map(|it| it.id));
-        } else if before.is_some_and(|it| !meets(it, &floating.constraints))
-            && floating.admits(node)
-        {
-            // The command has shown what that opens.
-            floating.connected.insert(id);
         }
     }
     if services.is_empty() && floating.withheld.is_empty() {
@@ -127,7 +122,9 @@ fn admit(draft: &Draft, address: IpAddr, floating: &mut FloatingAddress, service
         );
     }
     let private = private(&nodes, &is_near);
-    for node in nodes.iter().filter(|it| !is_near(it)) {
+    // Without an eligible node no service counts as private.
+    let has_eligible = nodes.iter().any(|it| floating.admits(it) && is_near(it));
+    for node in nodes.iter().filter(|it| has_eligible && !is_near(it)) {
         withheld.remove(&node.id);
         withheld.extend(opens(node, &private).then_some(node.id));
     }
@@ -253,9 +250,11 @@ mod tests {
             });
             admit_nodes(draft, ADDRESS, &["n1".to_owned()].into()).unwrap();
         }));
+        assert!(!is_n3_admitted(&mut world, |it| it.remove::<Node>(Id::new(1))));
         assert!(is_n3_admitted(&mut world, |it| {
             it.remove::<Service>(Id::new(9));
             it.put(node(4));
+            admit_nodes(it, ADDRESS, &["n4".to_owned()].into()).unwrap();
         }));
     }
 }

@@ -161,6 +161,7 @@ pub fn update_node(
     for service in services {
         super::takeover::check_pins(draft, &service.spec, Some(&next))?;
     }
+    super::edge::ports::admit_changed(draft, &node, &next);
     draft.change(id, |node: &mut Node| node.spec = spec);
     Ok(())
 }

@@ -61,6 +61,8 @@ pub(super) struct Address {
     probed: Instant,
     /// The other machine that has answered the last one.
     rival: Option<String>,
+    /// Since when another node broadcasts on its link.
+    link_company: Option<Instant>,
     /// The node with backends that it does not reach, in words.
     broken_path: Option<String>,
     /// The live nodes with a claim, and whether each is a holder. A change calls for announcements.
@@ -103,6 +105,7 @@ impl Address {
             probe: None,
             probed: now,
             rival: None,
+            link_company: None,
             broken_path: None,
             company: Vec::new(),
             ethernet: None,
@@ -239,11 +242,9 @@ impl Address {
             Stance::Unfit(reason)
         })?;
 
-        let heard = match &self.hook {
-            None if !spec.is_on_all => round.check_link(&interface, &self.claim, peers).await,
-            _ => Ok(()),
-        };
-        heard.map_err(|it| self.fail(it))?;
+        if self.hook.is_none() && !spec.is_on_all {
+            self.check_link(&interface, round, peers).await?;
+        }
 
         let is_warm = self.known_since.elapsed() >= WARM_UP;
         let is_ready = round.wanted.answered.contains(&self.address) && round.nodes.offer.is_some();
@@ -273,6 +274,28 @@ impl Address {
         }
         let term = self.elect(spec, &interface, round, peers).await?;
         Ok((interface, term))
+    }
+
+    /// Fails if the link of an interface is dead. Gossip watches its own.
+    async fn check_link(
+        &mut self,
+        interface: &Interface,
+        round: &mut Round<'_>,
+        peers: &[Peer<'_>],
+    ) -> Result<(), Stance> {
+        if round
+            .wanted
+            .underlay
+            .is_none_or(|it| round.host.is_on(it, interface))
+        {
+            return Ok(());
+        }
+        let heard = round.links.check(
+            (round.host, interface),
+            (&self.claim, peers),
+            &mut self.link_company,
+        );
+        heard.await.map_err(|it| self.fail(it))
     }
 
     /// The term with which a fit node holds the address, or else its stance.

@@ -16,6 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const STANDBY_SILENCE: Duration = Duration::from_secs(5);
 /// That of a holder is longer: its standbys may hear nothing either.
 const HOLDER_SILENCE: Duration = Duration::from_secs(8);
+/// Time in which the frames of a node that has come are counted.
+const ARRIVAL: Duration = Duration::from_secs(4);
 
 /// By the indexes of their interfaces.
 #[derive(Default)]
@@ -30,21 +32,25 @@ struct Link {
 }
 
 impl Links {
-    /// Fails if this node hears nothing on an interface, and another one has the address or can take it.
+    /// Fails if this node hears nothing on an interface, and another one has the address or can take it. `company` is the
+    /// time since which there is such a node.
     pub(super) async fn check(
         &mut self,
         (host, interface): (&Host, &Interface),
-        claim: &Claim,
-        peers: &[Peer<'_>],
+        (claim, peers): (&Claim, &[Peer<'_>]),
+        company: &mut Option<Instant>,
     ) -> Result<(), Stance> {
         let silence = self.silence(host, interface).await;
         // Nodes without an offer broadcast nothing.
-        let mut others = heirs(peers).filter(|it| it.offer.is_some());
-        let is_cut_off = if claim.is_holder() {
-            silence >= HOLDER_SILENCE && others.next().is_some()
+        let has_company = heirs(peers)
+            .any(|it| it.offer.is_some() && (claim.is_holder() || it.claim.is_holder()));
+        *company = has_company.then(|| company.unwrap_or_else(Instant::now));
+        let limit = if claim.is_holder() {
+            HOLDER_SILENCE
         } else {
-            silence >= STANDBY_SILENCE && others.any(|it| it.claim.is_holder())
+            STANDBY_SILENCE
         };
+        let is_cut_off = silence >= limit && company.is_some_and(|it| it.elapsed() >= ARRIVAL);
         if is_cut_off {
             return Err(Stance::Unfit(format!(
                 "it hears no other machine on {}",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dataplane::floating::{Host, Interface};
-use gossip::floating::{Claim, Peer, Stance};
+use gossip::floating::{Peer, Stance};
 use swim::{Cluster, Presence};
 use tokio::sync::Notify;
 
@@ -29,23 +29,6 @@ pub(super) struct Round<'a> {
 }
 
 impl Round<'_> {
-    /// Fails if the link of an interface is dead. Gossip watches its own.
-    pub(super) async fn check_link(
-        &mut self,
-        interface: &Interface,
-        claim: &Claim,
-        peers: &[Peer<'_>],
-    ) -> Result<(), Stance> {
-        if self
-            .wanted
-            .underlay
-            .is_none_or(|it| self.host.is_on(it, interface))
-        {
-            return Ok(());
-        }
-        self.links.check((self.host, interface), claim, peers).await
-    }
-
     pub(super) async fn link(&mut self, interface: &Interface) -> Result<Question, Stance> {
         let macs = match self.macs.take() {
             Some(macs) => macs,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use formats::Format;
+use model::Id;
 use model::edge::{ForwardedPorts, HostPort, port_names};
 use model::spec::ServiceSpec;
 
@@ -48,15 +49,15 @@ pub fn set_address_ports(
     })
 }
 
-/// Records that the nodes with these names have an interface for an address, admits them, and returns it.
+/// Records that the nodes with these names have an interface for an address, and returns those.
 ///
 /// # Errors
 /// When it does not exist.
-pub fn admit_nodes(
+pub fn connect_nodes(
     draft: &mut Draft,
     address: IpAddr,
     names: &BTreeSet<String>,
-) -> Result<FloatingAddress, CommandError> {
+) -> Result<BTreeSet<Id>, CommandError> {
     // Earlier formats have no such record.
     let has_record = draft.format() >= ADDRESS_PORTS_SINCE;
     let nodes = draft
@@ -68,10 +69,53 @@ pub fn admit_nodes(
             .addresses
             .get_mut(&address)
             .ok_or(BadEdge::NoAddress(address))?;
+        it.connected.extend(&nodes);
+        Ok(nodes)
+    })
+}
+
+/// As [`connect_nodes`], and admits the withheld ones among them. Returns the address.
+///
+/// # Errors
+/// When it does not exist.
+pub fn admit_nodes(
+    draft: &mut Draft,
+    address: IpAddr,
+    names: &BTreeSet<String>,
+) -> Result<FloatingAddress, CommandError> {
+    let nodes = connect_nodes(draft, address, names)?;
+    change(draft, |edge| {
+        let it = edge
+            .addresses
+            .get_mut(&address)
+            .ok_or(BadEdge::NoAddress(address))?;
         it.withheld.retain(|it| !nodes.contains(it));
-        it.connected.extend(nodes);
         Ok(it.clone())
     })
+}
+
+/// Takes a node for connected if a command makes it eligible, and so shows the services that this opens.
+/// Until then gossip does not tell whether it has a named interface.
+pub(in crate::command) fn admit_changed(draft: &mut Draft, before: &Node, next: &Node) {
+    let is_opened = |floating: &FloatingAddress| {
+        floating.interface.is_some()
+            && !floating.admits(before)
+            && floating.admits(next)
+            && specs(draft)
+                .any(|it| floating.forwards(it) && meets(next, &it.task.placement.constraints))
+    };
+    let opened = Vec::from_iter(
+        addresses(draft)
+            .filter(|it| is_opened(it.floating))
+            .map(|it| it.address),
+    );
+    for address in opened {
+        draft.change(Edge::ID, |edge: &mut Edge| {
+            edge.addresses
+                .entry(address)
+                .and_modify(|it| it.connected.extend([next.id]));
+        });
+    }
 }
 
 /// Warnings of the addresses at which a service shares a port with another server.

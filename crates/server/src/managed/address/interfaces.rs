@@ -1,10 +1,9 @@
 //! Tells managers which nodes have an interface for an address: a service that may run on none of those is private.
 
-use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use control::{Edge, FloatingAddress, Node, State, command};
+use control::{Edge, FloatingAddress, Node, command};
 use gossip::floating::Stance;
 use model::edge::{Floating, ForwardedPorts};
 use tokio::time::sleep;
@@ -35,7 +34,7 @@ pub(super) async fn admit(
     Ok((stored, Claims::wait(agent, address, is_known).await))
 }
 
-/// Runs until netd ends. On the leader it records the nodes that get an interface, unless they are withheld.
+/// Runs until netd ends. On the leader it records the nodes that get an interface.
 pub async fn record_interfaces(agent: ThisNode) {
     loop {
         sleep(INTERVAL).await;
@@ -46,24 +45,19 @@ pub async fn record_interfaces(agent: ThisNode) {
         let all = state.all::<Edge>().flat_map(|it| &it.addresses);
         for (address, floating) in all.filter(|it| it.1.ports != ForwardedPorts::Unset) {
             let claims = Claims::of(&agent, *address);
-            let connected = claims.connected();
-            let news = |state: &State, floating: &FloatingAddress| {
-                let new = state.all::<Node>().filter(|it| {
-                    it.is_present() && floating.admits(it) && !floating.connected.contains(&it.id)
-                });
-                let names = new.map(|it| it.description.hostname.clone());
-                BTreeSet::from_iter(names.filter(|it| connected.contains(it)))
+            let names = claims.connected();
+            let is_new = |node: &Node| {
+                node.is_present()
+                    && names.contains(&node.description.hostname)
+                    && !floating.connected.contains(&node.id)
             };
             // At a creation, the first claims would make the other nodes seem to lack one.
             let is_early = floating.connected.is_empty() && !claims.is_complete;
-            if is_early || news(&state, floating).is_empty() {
+            if is_early || !state.all::<Node>().any(|it| is_new(it)) {
                 continue;
             }
-            let recording = manager.command(|draft| {
-                let now = draft.all::<Edge>().find_map(|it| it.addresses.get(address));
-                let names = now.map(|it| news(draft, it)).unwrap_or_default();
-                command::admit_nodes(draft, *address, &names)
-            });
+            let recording =
+                manager.command(|draft| command::connect_nodes(draft, *address, &names));
             // The next round repeats it.
             drop(recording.await);
         }
