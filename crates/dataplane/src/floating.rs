@@ -152,9 +152,33 @@ impl Host {
             .any(|it| it.address.ip() == address && it.index == interface.0.index)
     }
 
-    /// The number of packets that an interface has received, if the kernel tells that.
-    pub async fn received(&self, interface: &Interface) -> Option<u64> {
-        self.netlink.received(interface.0.index).await
+    /// An address of the node on an interface, of IPv4 if there is one.
+    #[must_use]
+    pub fn own_address(&self, interface: &Interface) -> Option<IpAddr> {
+        self.subnets(interface).map(|it| it.address.ip()).min()
+    }
+
+    /// Whether a subnet of an interface has this address.
+    #[must_use]
+    pub fn is_near(&self, interface: &Interface, address: IpAddr) -> bool {
+        self.subnets(interface)
+            .any(|it| it.address.contains(address))
+    }
+
+    fn subnets(&self, interface: &Interface) -> impl Iterator<Item = &LinkAddress> {
+        let index = interface.0.index;
+        self.others
+            .iter()
+            .filter(move |it| it.index == index && it.global)
+    }
+
+    /// The machines in the subnets of an interface whose Ethernet addresses the kernel knows, sorted; none if it refuses.
+    pub async fn neighbours(&self, interface: &Interface) -> Vec<IpAddr> {
+        let known = self.netlink.resolved_neighbours(interface.0.index).await;
+        let all = known.into_iter().flatten().map(|it| it.address);
+        Vec::from_iter(BTreeSet::from_iter(
+            all.filter(|it| self.is_near(interface, *it)),
+        ))
     }
 
     /// The Ethernet addresses of the node's interfaces.
@@ -328,14 +352,6 @@ impl Interface {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.0.name
-    }
-
-    /// Broadcasts a frame that no neighbour answers or remembers.
-    ///
-    /// # Errors
-    /// When it cannot be sent.
-    pub fn hail(&self) -> io::Result<()> {
-        self.ethernet().map_or(Ok(()), neighbours::hail)
     }
 
     /// Tells the neighbours that the address is here.

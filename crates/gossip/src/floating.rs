@@ -4,6 +4,7 @@
 //! address with the next term. Of two holders, as after a partition, the higher term stays. A node that returns
 //! does not take the address back.
 
+mod link;
 mod offer;
 mod succession;
 
@@ -15,6 +16,7 @@ use xxhash_rust::xxh64::xxh64;
 
 use crate::{Body, Table};
 
+pub use link::LinkReport;
 pub use offer::{Offer, Side};
 
 /// Lead of the term of an operator's move: failovers that the manager has not heard of yet do not outrun it.

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dataplane::floating::{FloatingError, Holders, Host};
-use gossip::floating::{Claim, Offer};
+use gossip::floating::{Claim, LinkReport, Offer};
 use model::edge::{Eligible, Floating};
 use model::{NodeName, Sources, chain};
 use swim::{Cluster, Snapshot};
@@ -296,7 +296,11 @@ impl Holder {
         let claims = claims
             .iter()
             .map(|(address, it)| (Claim::key(*address), Some(it.encode())));
-        let records = claims.chain([(Offer::KEY.to_owned(), offer)]);
+        let links = LinkReport::encode(&self.links.reports());
+        let records = claims.chain([
+            (Offer::KEY.to_owned(), offer),
+            (LinkReport::KEY.to_owned(), links),
+        ]);
         changes.extend(
             records.filter(|(key, body)| table.and_then(|it| it.get(key)) != body.as_ref()),
         );

@@ -40,17 +40,6 @@ pub(crate) fn announce((index, mac): (u32, Mac), address: IpAddr) -> io::Result<
     Ok(())
 }
 
-/// Broadcasts an ARP probe for a link-local address that no machine may have (RFC 3927, 2.1).
-pub(crate) fn hail((index, mac): (u32, Mac)) -> io::Result<()> {
-    let frame = arp(
-        mac,
-        Ipv4Addr::UNSPECIFIED,
-        Ipv4Addr::new(169, 254, 255, 254),
-    );
-    send(open(index, 0)?, &frame, rustix::net::SendFlags::DONTWAIT)?;
-    Ok(())
-}
-
 /// Asks who has an address, without a source that others would cache. Blocks for up to half a second.
 /// Answers from `own` do not count: each interface of a node answers ARP for all its addresses.
 pub(crate) fn probe(

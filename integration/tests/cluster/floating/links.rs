@@ -31,18 +31,16 @@ fn run(name: &str, script: &str) -> Result<()> {
 }
 
 #[test]
-fn an_address_leaves_a_link_that_keeps_its_carrier_and_passes_nothing() -> Result<()> {
+fn an_address_leaves_a_link_that_passes_frames_one_way_and_avoids_such_a_standby() -> Result<()> {
     run(
         "silent",
-        "V4=198.51.100.50; plug 1; plug 2; plug 3
-        for it in n1 n3; do netctl node update --label-add edge=no $it; done
-        netctl address create $V4 --constraint node.labels.edge!=no; sleep 10
-        for it in n1 n3; do netctl node update --label-rm edge $it; done
-        for _ in $(seq 25); do shows 'one  *n2 '; sleep 0.2; done
-        ip -n $CLIENT link set port2 nomaster
-        soon shows 'one  *n[13]  *n[13]  *n2: it hears no other machine on pub'
-        ip netns exec $CLIENT ping -c 1 -w 10 $V4
-        ip -n $CLIENT link set port2 master switch; soon not shows hears",
+        r#"V4=198.51.100.50; plug 1; plug 2; plug 3
+        mute() { ip netns exec $CLIENT nft "table bridge mute { chain in { type filter hook prerouting priority 0; iifname port$1 drop; }; }"; }
+        answers() { ip -n $CLIENT neighbour flush dev switch; ip netns exec $CLIENT ping -c 1 -w 10 $V4; }
+        netctl address create $V4 --constraint node.hostname!=n3; netctl address move $V4 n2; answers
+        mute 1; soon shows 'one  *n2  *-  *n1: no machine answers it on pub'; answers
+        ip netns exec $CLIENT nft delete table bridge mute; soon shows 'one  *n2  *n1 '
+        mute 2; soon shows 'one  *n1  *-  *n2: no machine answers it on pub'; answers"#,
     )
 }
 
@@ -59,6 +57,8 @@ fn a_new_interface_opens_no_private_port_and_one_from_before_the_address_counts(
         is_withheld() { shows 'n3: it would have opened' | grep -c 'ports of admin in' | grep 2; }
         soon is_withheld; not shows 'n2: it would'
         netctl address update --forward all 203.0.113.50 2>&1 | grep 'ports of admin in host mode answer'
-        shows '^203' | not grep 'n3: it would'",
+        shows '^203' | not grep 'n3: it would'
+        ip -n $CLIENT link set port2 down; soon shows 'n2: pub has no carrier'
+        on_host late n2 82 2>warned; not grep 'does not reach' warned",
     )
 }

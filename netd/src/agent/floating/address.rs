@@ -61,9 +61,9 @@ pub(super) struct Address {
     probed: Instant,
     /// The other machine that has answered the last one.
     rival: Option<String>,
-    /// Since when another node broadcasts on its link.
+    /// Since when a holder or standby gets answers on its link.
     link_company: Option<Instant>,
-    /// The node with backends that it does not reach, in words.
+    /// The node with backends or the link that it does not reach, in words.
     broken_path: Option<String>,
     /// The live nodes with a claim, and whether each is a holder. A change calls for announcements.
     company: Vec<(NodeName, bool)>,
@@ -242,9 +242,7 @@ impl Address {
             Stance::Unfit(reason)
         })?;
 
-        if self.hook.is_none() && !spec.is_on_all {
-            self.check_link(&interface, round, peers).await?;
-        }
+        let link_fault = self.check_link(spec, &interface, round, peers).await?;
 
         let is_warm = self.known_since.elapsed() >= WARM_UP;
         let is_ready = round.wanted.answered.contains(&self.address) && round.nodes.offer.is_some();
@@ -268,7 +266,8 @@ impl Address {
         self.broken_path = round
             .paths
             .check(spec, round.nodes, &self.claim, peers)
-            .map_err(|it| self.fail(it))?;
+            .map_err(|it| self.fail(it))?
+            .or(link_fault);
         if spec.is_on_all {
             return Ok((interface, 1));
         }
@@ -276,26 +275,27 @@ impl Address {
         Ok((interface, term))
     }
 
-    /// Fails if the link of an interface is dead. Gossip watches its own.
+    /// Fails if the link of an interface is dead, or returns a fault. Gossip watches its own, and clouds answer for all.
     async fn check_link(
         &mut self,
+        spec: &Floating,
         interface: &Interface,
         round: &mut Round<'_>,
         peers: &[Peer<'_>],
-    ) -> Result<(), Stance> {
-        if round
+    ) -> Result<Option<String>, Stance> {
+        let is_underlay = round
             .wanted
             .underlay
-            .is_none_or(|it| round.host.is_on(it, interface))
-        {
-            return Ok(());
+            .is_none_or(|it| round.host.is_on(it, interface));
+        if is_underlay || self.hook.is_some() || spec.is_on_all {
+            return Ok(None);
         }
-        let heard = round.links.check(
+        let checked = round.links.check(
             (round.host, interface),
-            (&self.claim, peers),
+            (round.nodes.snapshot, peers),
             &mut self.link_company,
         );
-        heard.await.map_err(|it| self.fail(it))
+        checked.await.map_err(|it| self.fail(it))
     }
 
     /// The term with which a fit node holds the address, or else its stance.

@@ -1,84 +1,140 @@
-//! Links that gossip does not use. One may keep its carrier and pass nothing, as behind a blocked port of a switch.
+//! Links that gossip does not use. One may keep its carrier and pass nothing, or only one way.
 //!
-//! Each eligible node broadcasts a frame a second there, so a node that receives none at all is cut off.
+//! Each eligible node asks a machine there for its address every second. One that gets no answer makes way only for a node
+//! that gets one: the silence of a pair does not show whose link is at fault.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use dataplane::floating::{Host, Interface};
-use gossip::floating::{Claim, Peer, Stance};
+use gossip::floating::{LinkReport, Peer, Stance};
+use swim::Snapshot;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::nodes::heirs;
-
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Silence after which a node is no standby. Some drivers count packets only every other second.
-const STANDBY_SILENCE: Duration = Duration::from_secs(5);
-/// That of a holder is longer: its standbys may hear nothing either.
-const HOLDER_SILENCE: Duration = Duration::from_secs(8);
-/// Time in which the frames of a node that has come are counted.
+/// Time for which an answer counts.
+const ANSWER: Duration = Duration::from_secs(3);
+/// Silence that is a fault. By then a node that has lost its answers at the same time has said so.
+const SILENCE: Duration = Duration::from_secs(7);
+/// Time in which a node that has come is asked, too.
 const ARRIVAL: Duration = Duration::from_secs(4);
+/// Most other nodes that are asked at once, and most neighbours in a report.
+const MAX_ASKED: usize = 3;
 
 /// By the indexes of their interfaces.
 #[derive(Default)]
 pub(super) struct Links(BTreeMap<u32, Link>);
 
 struct Link {
-    /// The interface's count of received packets.
-    received: Option<u64>,
-    /// The time at which that has last grown.
+    report: LinkReport,
+    /// The machine that has answered last.
+    witness: Option<IpAddr>,
+    /// The time of that answer, or of the first question.
     heard: Instant,
-    looked: Instant,
+    asked: Instant,
+    /// Each ends with the address if that has answered.
+    questions: JoinSet<Option<IpAddr>>,
 }
 
 impl Links {
-    /// Fails if this node hears nothing on an interface, and another one has the address or can take it. `company` is the
-    /// time since which there is such a node.
+    pub(super) fn reports(&self) -> Vec<&LinkReport> {
+        let used = self.0.values().filter(|it| it.asked.elapsed() < SILENCE);
+        used.map(|it| &it.report).collect()
+    }
+
+    /// Fails if this node gets no answer on an interface, while a holder or standby does; `company` is the time since which
+    /// one does. Returns a fault if all answers have ended.
     pub(super) async fn check(
         &mut self,
         (host, interface): (&Host, &Interface),
-        (claim, peers): (&Claim, &[Peer<'_>]),
+        (snapshot, peers): (&Snapshot, &[Peer<'_>]),
         company: &mut Option<Instant>,
-    ) -> Result<(), Stance> {
-        let silence = self.silence(host, interface).await;
-        // Nodes without an offer broadcast nothing.
-        let has_company = heirs(peers)
-            .any(|it| it.offer.is_some() && (claim.is_holder() || it.claim.is_holder()));
-        *company = has_company.then(|| company.unwrap_or_else(Instant::now));
-        let limit = if claim.is_holder() {
-            HOLDER_SILENCE
-        } else {
-            STANDBY_SILENCE
+    ) -> Result<Option<String>, Stance> {
+        let Some(((index, _), address)) = interface.ethernet().zip(host.own_address(interface))
+        else {
+            return Ok(None);
         };
-        let is_cut_off = silence >= limit && company.is_some_and(|it| it.elapsed() >= ARRIVAL);
-        if is_cut_off {
-            return Err(Stance::Unfit(format!(
-                "it hears no other machine on {}",
-                interface.name()
-            )));
+        let report = |peer: &Peer<'_>| {
+            let mut all = LinkReport::read(snapshot.tables.get(peer.name)?).into_iter();
+            let is_heir = peer.claim.is_holder() || peer.claim.stance == Stance::Standby;
+            Some((all.find(|it| host.is_near(interface, it.address))?, is_heir))
+        };
+        let mut others = Vec::from_iter(peers.iter().filter(|it| it.is_alive).filter_map(report));
+        others.sort_by_key(|it| !it.0.is_answered);
+        let has_heir = others
+            .iter()
+            .any(|(it, is_heir)| it.is_answered && *is_heir);
+        *company = has_heir.then(|| company.unwrap_or_else(Instant::now));
+
+        self.0.retain(|_, it| it.asked.elapsed() < SILENCE);
+        let link = self.0.entry(index).or_insert_with(|| Link::new(address));
+        link.report.address = address;
+        link.step((host, interface), others.iter().map(|it| &it.0))
+            .await;
+        if link.asked.duration_since(link.heard) < SILENCE || others.is_empty() {
+            return Ok(None);
         }
-        Ok(())
+        let fault = format!("no machine answers it on {}", interface.name());
+        if company.is_some_and(|it| it.elapsed() >= ARRIVAL) {
+            return Err(Stance::Unfit(fault));
+        }
+        // A switch may keep its ports apart.
+        Ok(link.witness.map(|_| fault))
+    }
+}
+
+impl Link {
+    fn new(address: IpAddr) -> Self {
+        Self {
+            report: LinkReport {
+                address,
+                is_answered: false,
+                neighbours: Vec::new(),
+            },
+            witness: None,
+            heard: Instant::now(),
+            asked: Instant::now(),
+            questions: JoinSet::new(),
+        }
     }
 
-    async fn silence(&mut self, host: &Host, interface: &Interface) -> Duration {
-        let (Some((index, _)), now) = (interface.ethernet(), Instant::now()) else {
-            return Duration::ZERO;
-        };
-        self.0.retain(|_, it| now - it.looked < STANDBY_SILENCE);
-        let link = self.0.entry(index).or_insert(Link {
-            received: None,
-            heard: now,
-            looked: now,
-        });
-        if now - link.looked >= INTERVAL {
-            // Others notice a frame that is not sent.
-            drop(interface.hail());
-            let received = host.received(interface).await;
-            if received.is_none() || received != link.received {
-                link.heard = now;
-            }
-            (link.received, link.looked) = (received, now);
+    /// Asks the witness again, or all machines that this node and the `others` know if that has not answered.
+    async fn step(
+        &mut self,
+        (host, interface): (&Host, &Interface),
+        others: impl Iterator<Item = &LinkReport>,
+    ) {
+        if self.asked.elapsed() < INTERVAL {
+            return;
         }
-        link.looked - link.heard
+        let answers = std::iter::from_fn(|| self.questions.try_join_next());
+        let answer = answers.filter_map(|it| it.ok()?).min();
+        if answer.is_some() {
+            (self.witness, self.heard) = (answer, Instant::now());
+        }
+        self.asked = Instant::now();
+        self.report.is_answered = self.witness.is_some() && self.heard.elapsed() < ANSWER;
+        let mut asked = BTreeSet::from_iter(self.witness);
+        if answer.is_some() {
+            self.report.neighbours.clear();
+        } else {
+            let mut known = host.neighbours(interface).await;
+            known.truncate(MAX_ASKED);
+            // The kernel forgets those that it does not reach.
+            if !known.is_empty() {
+                self.report.neighbours = known;
+            }
+            asked.extend(&self.report.neighbours);
+            for other in others.take(MAX_ASKED) {
+                asked.extend(other.neighbours.iter().chain([&other.address]));
+            }
+        }
+        for address in asked {
+            let interface = interface.clone();
+            let ask = move || interface.probe(address, &[]).ok()?.map(|_| address);
+            self.questions.spawn_blocking(ask);
+        }
     }
 }

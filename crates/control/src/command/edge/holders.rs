@@ -35,7 +35,10 @@ pub struct AddressReport {
 
 impl AddressReport {
     pub(super) fn admits(&self, floating: &FloatingAddress, node: &Node) -> bool {
-        floating.admits(node) && !self.unconnected.contains(&node.description.hostname)
+        // One that has had an interface may return without a command.
+        floating.admits(node)
+            && (floating.connected.contains(&node.id)
+                || !self.unconnected.contains(&node.description.hostname))
     }
 }
 

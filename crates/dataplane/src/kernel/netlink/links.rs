@@ -102,18 +102,6 @@ impl Netlink {
         }
     }
 
-    /// The number of packets that an interface has received.
-    pub(crate) async fn received(&self, index: u32) -> Option<u64> {
-        let request = self.handle.link().get().match_index(index);
-        let message = collect("find link", request.execute()).await.ok()?.pop()?;
-        message.attributes.iter().find_map(|it| {
-            let LinkAttribute::Stats64(counts) = it else {
-                return None;
-            };
-            Some(counts.rx_packets)
-        })
-    }
-
     /// Creates a veth pair with one end in the task's namespace.
     pub(crate) async fn create_pair(&self, pair: &NewPair<'_>) -> Result<(), NetlinkError> {
         let far = LinkMessageBuilder::<LinkUnspec>::new()
