@@ -59,6 +59,13 @@ impl FloatingAddress {
     }
 }
 
+impl Node {
+    pub(crate) fn has_subnet_of(&self, address: IpAddr) -> bool {
+        let networks = self.description.host_networks();
+        networks.is_some_and(|it| it.overlapping(address.into()).is_some())
+    }
+}
+
 fn places(state: &State, address: &FloatingAddress, service: &Service) -> Places {
     let (allowed, others): (Vec<_>, Vec<_>) = state
         .all::<Node>()
@@ -74,10 +81,7 @@ fn places(state: &State, address: &FloatingAddress, service: &Service) -> Places
 /// Withholds the nodes that would end the privacy of one of the `services` without a command: by an interface that they may
 /// get at any time, or by their own description, as at a join.
 fn admit(draft: &Draft, address: IpAddr, floating: &mut FloatingAddress, services: &[&Service]) {
-    let has_subnet = |node: &Node| {
-        let networks = node.description.host_networks();
-        networks.is_some_and(|it| it.overlapping(address.into()).is_some())
-    };
+    let has_subnet = |node: &Node| node.has_subnet_of(address);
     let mut described = Vec::new();
     for id in draft.changed(Kind::Node) {
         let [before, now] =

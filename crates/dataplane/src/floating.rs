@@ -152,33 +152,53 @@ impl Host {
             .any(|it| it.address.ip() == address && it.index == interface.0.index)
     }
 
-    /// An address of the node on an interface, of IPv4 if there is one.
+    /// An address of the node on an interface: a global one, and of IPv4, if there is one.
     #[must_use]
     pub fn own_address(&self, interface: &Interface) -> Option<IpAddr> {
-        self.subnets(interface).map(|it| it.address.ip()).min()
+        let all = self.usable(interface);
+        Some(all.map(|it| (!it.global, it.address.ip())).min()?.1)
     }
 
-    /// Whether a subnet of an interface has this address.
+    /// Whether a global subnet of an interface has this address.
     #[must_use]
     pub fn is_near(&self, interface: &Interface, address: IpAddr) -> bool {
-        self.subnets(interface)
-            .any(|it| it.address.contains(address))
+        self.usable(interface)
+            .any(|it| it.global && it.address.contains(address))
     }
 
-    fn subnets(&self, interface: &Interface) -> impl Iterator<Item = &LinkAddress> {
+    fn usable(&self, interface: &Interface) -> impl Iterator<Item = &LinkAddress> {
         let index = interface.0.index;
         self.others
             .iter()
-            .filter(move |it| it.index == index && it.global)
+            .filter(move |it| it.index == index && it.is_preferred)
     }
 
-    /// The machines in the subnets of an interface whose Ethernet addresses the kernel knows, sorted; none if it refuses.
+    /// The machines on an interface whose Ethernet addresses the kernel knows, sorted; none if it refuses.
     pub async fn neighbours(&self, interface: &Interface) -> Vec<IpAddr> {
         let known = self.netlink.resolved_neighbours(interface.0.index).await;
-        let all = known.into_iter().flatten().map(|it| it.address);
-        Vec::from_iter(BTreeSet::from_iter(
-            all.filter(|it| self.is_near(interface, *it)),
-        ))
+        let machines = known.into_iter().flatten().filter(|it| it.mac[0] & 1 == 0);
+        Vec::from_iter(BTreeSet::from_iter(machines.map(|it| it.address)))
+    }
+
+    /// A test of whether a neighbour replies to an interface, which shows that the link works both ways. It blocks for up
+    /// to half a second.
+    pub fn question(
+        &self,
+        interface: &Interface,
+        neighbour: IpAddr,
+    ) -> impl FnOnce() -> bool + use<> {
+        let sources = self.usable(interface).map(|it| it.address);
+        let source = sources
+            .filter(|it| it.ip().is_ipv4() == neighbour.is_ipv4())
+            .max_by_key(|it| it.contains(neighbour))
+            .map(|it| it.ip());
+        // IPv6 would take a question without a source for a duplicate address.
+        let ethernet = interface
+            .ethernet()
+            .filter(|_| source.is_some() || neighbour.is_ipv4());
+        move || {
+            ethernet.is_some_and(|it| neighbours::answers(it, source, neighbour).unwrap_or(false))
+        }
     }
 
     /// The Ethernet addresses of the node's interfaces.

@@ -274,7 +274,7 @@ impl Holder {
         Ok(())
     }
 
-    async fn publish(&self, gossip: &Cluster, snapshot: &Snapshot, wanted: &Wanted) {
+    async fn publish(&mut self, gossip: &Cluster, snapshot: &Snapshot, wanted: &Wanted) {
         let table = snapshot.tables.get(&wanted.node);
         let keys = table
             .iter()

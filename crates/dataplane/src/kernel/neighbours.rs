@@ -15,6 +15,7 @@ const PROBES: usize = 3;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 
 const ARP: u16 = 0x0806;
+const ARP_REPLY: [u8; 2] = [0, 2];
 const IPV6: u16 = 0x86dd;
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
@@ -47,14 +48,38 @@ pub(crate) fn probe(
     address: IpAddr,
     own: &[Mac],
 ) -> io::Result<Option<Mac>> {
-    let (kind, frame) = match address {
-        IpAddr::V4(address) => (ARP, arp(mac, Ipv4Addr::UNSPECIFIED, address)),
-        IpAddr::V6(address) => {
-            let [.., high, low] = address.segments();
-            let group = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | high, low);
-            let message = [&[SOLICITATION, 0, 0, 0, 0, 0, 0, 0][..], &address.octets()].concat();
-            (IPV6, icmp(mac, Ipv6Addr::UNSPECIFIED, group, message))
+    ask((index, mac), (None, address), |frame| {
+        owner(frame, address).filter(|it| !own.contains(it))
+    })
+}
+
+/// Whether a neighbour hears this interface, and replies to it. Blocks for up to half a second.
+/// A question without a `source` makes a machine that is just configuring the address give it up.
+pub(crate) fn answers(
+    (index, mac): (u32, Mac),
+    source: Option<IpAddr>,
+    address: IpAddr,
+) -> io::Result<bool> {
+    let reply = ask((index, mac), (source, address), |frame| {
+        let is_reply = address.is_ipv6() || frame.get(20..22)? == ARP_REPLY;
+        owner(frame, address).filter(|_| is_reply && frame.starts_with(&mac))
+    });
+    Ok(reply?.is_some())
+}
+
+/// Asks for an address until `read` accepts a frame.
+fn ask(
+    (index, mac): (u32, Mac),
+    (source, address): (Option<IpAddr>, IpAddr),
+    read: impl Fn(&[u8]) -> Option<Mac>,
+) -> io::Result<Option<Mac>> {
+    let (kind, frame) = match (source, address) {
+        (Some(IpAddr::V4(source)), IpAddr::V4(address)) => (ARP, arp(mac, source, address)),
+        (_, IpAddr::V4(address)) => (ARP, arp(mac, Ipv4Addr::UNSPECIFIED, address)),
+        (Some(IpAddr::V6(source)), IpAddr::V6(address)) => {
+            (IPV6, solicitation(mac, source, address))
         }
+        (_, IpAddr::V6(address)) => (IPV6, solicitation(mac, Ipv6Addr::UNSPECIFIED, address)),
     };
     let socket = open(index, kind)?;
     set_socket_timeout(&socket, Timeout::Recv, Some(PROBE_TIMEOUT))?;
@@ -64,7 +89,7 @@ pub(crate) fn probe(
         let sent = Instant::now();
         while sent.elapsed() < PROBE_TIMEOUT {
             let length = recv(&socket, &mut answer, RecvFlags::empty()).map_or(0, |it| it.0);
-            if let Some(owner) = owner(&answer[..length], address).filter(|it| !own.contains(it)) {
+            if let Some(owner) = read(&answer[..length]) {
                 return Ok(Some(owner));
             }
         }
@@ -89,6 +114,17 @@ fn arp(mac: Mac, sender: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
     let ethernet = [&[0xff; 6][..], &mac, &ARP.to_be_bytes()].concat();
     let ends = [&mac[..], &sender.octets(), &[0; 6], &target.octets()].concat();
     [&ethernet[..], &REQUEST, &ends].concat()
+}
+
+fn solicitation(mac: Mac, source: Ipv6Addr, target: Ipv6Addr) -> Vec<u8> {
+    let [.., high, low] = target.segments();
+    let group = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | high, low);
+    let mut message = [&[SOLICITATION, 0, 0, 0, 0, 0, 0, 0][..], &target.octets()].concat();
+    if !source.is_unspecified() {
+        // The option with the source's link-layer address.
+        message.extend([1, 1].into_iter().chain(mac));
+    }
+    icmp(mac, source, group, message)
 }
 
 /// A frame with a message of neighbour discovery to a group.

@@ -9,11 +9,12 @@ use crate::{Body, Table};
 /// One such link. Nodes exchange a list of this type: it cannot change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkReport {
+    pub interface: String,
     /// The node's own address there.
-    pub address: IpAddr,
+    pub address: Option<IpAddr>,
     /// Whether a machine there answers it, which shows that the link works both ways.
     pub is_answered: bool,
-    /// Otherwise some machines that it has known there, for other nodes to ask.
+    /// That machine, or else some that it has known there, for other nodes to ask.
     pub neighbours: Vec<IpAddr>,
 }
 

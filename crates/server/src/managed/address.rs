@@ -267,7 +267,11 @@ fn port_notes(
     });
     family
         .into_iter()
-        .chain(command::unreached_services(state, stored, &report))
+        .chain(command::unreached_services(
+            state,
+            (address, stored),
+            &report,
+        ))
         .chain(command::withheld_ports(state, &report))
         .chain(command::local_servers(state, stored, &report))
         .collect()

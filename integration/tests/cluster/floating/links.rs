@@ -40,7 +40,27 @@ fn an_address_leaves_a_link_that_passes_frames_one_way_and_avoids_such_a_standby
         netctl address create $V4 --constraint node.hostname!=n3; netctl address move $V4 n2; answers
         mute 1; soon shows 'one  *n2  *-  *n1: no machine answers it on pub'; answers
         ip netns exec $CLIENT nft delete table bridge mute; soon shows 'one  *n2  *n1 '
-        mute 2; soon shows 'one  *n1  *-  *n2: no machine answers it on pub'; answers"#,
+        mute 2; ip -n $CLIENT neighbour flush dev switch; ip netns exec $CLIENT ping -c 1 -w 30 $V4 & asking=$!
+        soon shows 'one  *n1  *-  *n2: no machine answers it on pub'; wait $asking || answers"#,
+    )
+}
+
+#[test]
+fn a_link_local_router_is_a_witness_and_a_returning_node_keeps_its_own_address() -> Result<()> {
+    run(
+        "router",
+        r#"plug 1; plug 2; plug 3; N1=${CLIENT%client}n1; N2=${CLIENT%client}n2
+        ip -n $CLIENT address add fe80::1/64 dev switch nodad; ip -n $CLIENT address delete 198.51.100.100/24 dev switch
+        for it in 1 2; do
+            node=${CLIENT%client}n$it; ip -n $node -4 address flush dev pub
+            ip netns exec $node sysctl -w net.ipv6.conf.pub.accept_dad=1; ip -n $node address add 2001:db8:5::$it/64 dev pub nodad
+        done
+        netctl address create 2001:db8:5::50; netctl address move 2001:db8:5::50 n1
+        ip -n $N2 address delete 2001:db8:5::2/64 dev pub; ip -n $N2 address add 2001:db8:5::2/64 dev pub
+        is_valid() { ip -n $N2 address show dev pub -tentative | grep 2001:db8:5::2; }
+        soon is_valid; soon shows 'one  *n1  *n2 '
+        ip netns exec $N2 ping -c 1 -w 10 fe80::1%pub; ip -n $CLIENT link set port1 nomaster
+        soon shows 'one  *n2  *-  *n1: no machine answers it on pub'"#,
     )
 }
 
@@ -59,6 +79,6 @@ fn a_new_interface_opens_no_private_port_and_one_from_before_the_address_counts(
         netctl address update --forward all 203.0.113.50 2>&1 | grep 'ports of admin in host mode answer'
         shows '^203' | not grep 'n3: it would'
         ip -n $CLIENT link set port2 down; soon shows 'n2: pub has no carrier'
-        on_host late n2 82 2>warned; not grep 'does not reach' warned",
+        on_host late n2 82 2>warned; not grep 'does not reach' warned; grep 'not private on address 198.*until n2 has a link' warned",
     )
 }

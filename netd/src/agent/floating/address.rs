@@ -20,6 +20,7 @@ use tracing::{info, warn};
 pub(super) use self::lease::LONG_LEASE;
 use super::TICK;
 use super::hook::Hook;
+use super::links::Verdict;
 use super::nodes::has_heir;
 use super::paths::Paths;
 use super::probe::{Pending, Probe, Question};
@@ -216,7 +217,9 @@ impl Address {
         {
             if reason != Floating::UNMATCHED {
                 // Other nodes take any other reason for a sign that it has an interface.
-                self.interface(spec, round).await.map_err(Stance::Unfit)?;
+                let interface = self.interface(spec, round).await.map_err(Stance::Unfit)?;
+                // It remains a witness of the holder's link.
+                drop(self.check_link(spec, &interface, round, peers).await);
             }
             return Err(Stance::Unfit(reason.clone()));
         }
@@ -291,11 +294,17 @@ impl Address {
             return Ok(None);
         }
         let checked = round.links.check(
-            (round.host, interface),
+            (round.host, interface, spec),
             (round.nodes.snapshot, peers),
             &mut self.link_company,
         );
-        checked.await.map_err(|it| self.fail(it))
+        let fault = || format!("no machine answers it on {}", interface.name());
+        match checked.await {
+            Verdict::Doubtful if self.claim.is_holder() => Ok(None),
+            Verdict::Doubtful | Verdict::Dead => Err(Stance::Unfit(fault())),
+            Verdict::Silent => Ok(Some(fault())),
+            Verdict::Usable => Ok(None),
+        }
     }
 
     /// The term with which a fit node holds the address, or else its stance.

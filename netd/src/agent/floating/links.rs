@@ -8,10 +8,13 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use dataplane::floating::{Host, Interface};
-use gossip::floating::{LinkReport, Peer, Stance};
+use gossip::floating::{LinkReport, Peer};
+use model::edge::Floating;
 use swim::Snapshot;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+
+use super::nodes::heirs;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which an answer counts.
@@ -38,58 +41,67 @@ struct Link {
     questions: JoinSet<Option<IpAddr>>,
 }
 
+/// A node's link, beside those of the other nodes.
+pub(super) enum Verdict {
+    /// It works, or nothing shows that it does not.
+    Usable,
+    /// It has no answer yet, or none any more, while a holder or standby has.
+    Doubtful,
+    /// All its answers have ended, and no holder or standby has any.
+    Silent,
+    /// It has long been without an answer, while a holder or standby has had them.
+    Dead,
+}
+
 impl Links {
-    pub(super) fn reports(&self) -> Vec<&LinkReport> {
-        let used = self.0.values().filter(|it| it.asked.elapsed() < SILENCE);
-        used.map(|it| &it.report).collect()
+    /// Forgets the links that no address uses any more, and returns the others.
+    pub(super) fn reports(&mut self) -> Vec<&LinkReport> {
+        self.0.retain(|_, it| it.asked.elapsed() < SILENCE);
+        self.0.values().map(|it| &it.report).collect()
     }
 
-    /// Fails if this node gets no answer on an interface, while a holder or standby does; `company` is the time since which
-    /// one does. Returns a fault if all answers have ended.
+    /// Judges the interface of an address. `company` is the time since which a holder or standby gets answers there.
     pub(super) async fn check(
         &mut self,
-        (host, interface): (&Host, &Interface),
+        (host, interface, spec): (&Host, &Interface, &Floating),
         (snapshot, peers): (&Snapshot, &[Peer<'_>]),
         company: &mut Option<Instant>,
-    ) -> Result<Option<String>, Stance> {
-        let Some(((index, _), address)) = interface.ethernet().zip(host.own_address(interface))
-        else {
-            return Ok(None);
+    ) -> Verdict {
+        let Some((index, _)) = interface.ethernet() else {
+            return Verdict::Usable;
         };
+        let is_named = spec.interface.as_deref() == Some(interface.name());
         let report = |peer: &Peer<'_>| {
-            let mut all = LinkReport::read(snapshot.tables.get(peer.name)?).into_iter();
-            let is_heir = peer.claim.is_holder() || peer.claim.stance == Stance::Standby;
-            Some((all.find(|it| host.is_near(interface, it.address))?, is_heir))
+            let all = LinkReport::read(snapshot.tables.get(peer.name)?);
+            all.into_iter().find(|it| {
+                is_named && it.interface == interface.name()
+                    || it.address.is_some_and(|it| host.is_near(interface, it))
+            })
         };
-        let mut others = Vec::from_iter(peers.iter().filter(|it| it.is_alive).filter_map(report));
-        others.sort_by_key(|it| !it.0.is_answered);
-        let has_heir = others
-            .iter()
-            .any(|(it, is_heir)| it.is_answered && *is_heir);
+        let has_heir = heirs(peers).filter_map(report).any(|it| it.is_answered);
         *company = has_heir.then(|| company.unwrap_or_else(Instant::now));
+        let mut others = Vec::from_iter(peers.iter().filter(|it| it.is_alive).filter_map(report));
+        others.sort_by_key(|it| !it.is_answered);
 
-        self.0.retain(|_, it| it.asked.elapsed() < SILENCE);
-        let link = self.0.entry(index).or_insert_with(|| Link::new(address));
-        link.report.address = address;
-        link.step((host, interface), others.iter().map(|it| &it.0))
-            .await;
-        if link.asked.duration_since(link.heard) < SILENCE || others.is_empty() {
-            return Ok(None);
+        let link = self.0.entry(index).or_insert_with(|| Link::new(interface));
+        link.step((host, interface), &others).await;
+        let is_silent = link.asked.duration_since(link.heard) >= SILENCE;
+        match *company {
+            Some(since) if is_silent && since.elapsed() >= ARRIVAL => Verdict::Dead,
+            Some(_) if !link.report.is_answered => Verdict::Doubtful,
+            // A switch may keep its ports apart.
+            None if is_silent && link.witness.is_some() && !others.is_empty() => Verdict::Silent,
+            Some(_) | None => Verdict::Usable,
         }
-        let fault = format!("no machine answers it on {}", interface.name());
-        if company.is_some_and(|it| it.elapsed() >= ARRIVAL) {
-            return Err(Stance::Unfit(fault));
-        }
-        // A switch may keep its ports apart.
-        Ok(link.witness.map(|_| fault))
     }
 }
 
 impl Link {
-    fn new(address: IpAddr) -> Self {
+    fn new(interface: &Interface) -> Self {
         Self {
             report: LinkReport {
-                address,
+                interface: interface.name().to_owned(),
+                address: None,
                 is_answered: false,
                 neighbours: Vec::new(),
             },
@@ -101,25 +113,21 @@ impl Link {
     }
 
     /// Asks the witness again, or all machines that this node and the `others` know if that has not answered.
-    async fn step(
-        &mut self,
-        (host, interface): (&Host, &Interface),
-        others: impl Iterator<Item = &LinkReport>,
-    ) {
+    async fn step(&mut self, (host, interface): (&Host, &Interface), others: &[LinkReport]) {
+        self.report.address = host.own_address(interface);
         if self.asked.elapsed() < INTERVAL {
             return;
         }
         let answers = std::iter::from_fn(|| self.questions.try_join_next());
         let answer = answers.filter_map(|it| it.ok()?).min();
-        if answer.is_some() {
+        if let Some(witness) = answer {
             (self.witness, self.heard) = (answer, Instant::now());
+            self.report.neighbours = vec![witness];
         }
         self.asked = Instant::now();
         self.report.is_answered = self.witness.is_some() && self.heard.elapsed() < ANSWER;
         let mut asked = BTreeSet::from_iter(self.witness);
-        if answer.is_some() {
-            self.report.neighbours.clear();
-        } else {
+        if answer.is_none() {
             let mut known = host.neighbours(interface).await;
             known.truncate(MAX_ASKED);
             // The kernel forgets those that it does not reach.
@@ -127,14 +135,14 @@ impl Link {
                 self.report.neighbours = known;
             }
             asked.extend(&self.report.neighbours);
-            for other in others.take(MAX_ASKED) {
-                asked.extend(other.neighbours.iter().chain([&other.address]));
+            for other in others.iter().take(MAX_ASKED) {
+                asked.extend(other.neighbours.iter().chain(&other.address));
             }
         }
-        for address in asked {
-            let interface = interface.clone();
-            let ask = move || interface.probe(address, &[]).ok()?.map(|_| address);
-            self.questions.spawn_blocking(ask);
+        for address in asked.into_iter().filter(|it| !host.has_foreign(*it)) {
+            let is_answered = host.question(interface, address);
+            self.questions
+                .spawn_blocking(move || is_answered().then_some(address));
         }
     }
 }

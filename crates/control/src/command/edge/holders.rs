@@ -34,11 +34,36 @@ pub struct AddressReport {
 }
 
 impl AddressReport {
+    /// Whether a node is eligible, or becomes so without a command once its link works.
     pub(super) fn admits(&self, floating: &FloatingAddress, node: &Node) -> bool {
-        // One that has had an interface may return without a command.
-        floating.admits(node)
-            && (floating.connected.contains(&node.id)
-                || !self.unconnected.contains(&node.description.hostname))
+        self.links(floating, node) || floating.admits(node) && floating.connected.contains(&node.id)
+    }
+
+    /// Whether a node is eligible, and has a working interface.
+    pub(super) fn links(&self, floating: &FloatingAddress, node: &Node) -> bool {
+        floating.admits(node) && !self.unconnected.contains(&node.description.hostname)
+    }
+
+    /// A warning if only the missing link of a node may keep an address from a service.
+    pub(super) fn dormant(
+        &self,
+        state: &State,
+        (address, floating): (IpAddr, &FloatingAddress),
+        spec: &ServiceSpec,
+    ) -> Option<String> {
+        let all = state.all::<Node>();
+        let places = Vec::from_iter(all.filter(|it| meets(it, &spec.task.placement.constraints)));
+        if !floating.forwards(spec) || places.iter().any(|it| self.links(floating, it)) {
+            return None;
+        }
+        let is_near = |it: &Node| floating.connected.contains(&it.id) || it.has_subnet_of(address);
+        let node = places
+            .iter()
+            .find(|it| floating.admits(it) && is_near(it))?;
+        Some(format!(
+            "the ports of {} in host mode are not private on address {address}, but may not answer there until {} has a link for it",
+            spec.name, node.description.hostname
+        ))
     }
 }
 
@@ -188,7 +213,9 @@ impl NodeChange<'_> {
         let links = |it: &Node| report.admits(floating, it) && may_run(it);
         if !floating.forwards(spec)
             || links(before) == links(node)
-            || state.all::<Node>().any(|it| it.id != node.id && links(it))
+            || state
+                .all::<Node>()
+                .any(|it| it.id != node.id && report.links(floating, it) && may_run(it))
         {
             return None;
         }
@@ -220,17 +247,17 @@ impl NodeChange<'_> {
     }
 }
 
-/// A note on the services with ports in host mode that an address does not reach.
+/// Notes on the services with ports in host mode that an address does not reach.
 #[must_use]
 pub fn unreached_services(
     state: &State,
-    floating: &FloatingAddress,
+    (address, floating): (IpAddr, &FloatingAddress),
     report: &AddressReport,
-) -> Option<String> {
+) -> Vec<String> {
     let is_reached = |service: &Service| {
         state.all::<Node>().any(|node| {
             if floating.forwards(&service.spec) {
-                report.admits(floating, node)
+                report.links(floating, node)
                     && meets(node, &service.spec.task.placement.constraints)
             } else {
                 report.holders.contains(&node.description.hostname)
@@ -238,16 +265,22 @@ pub fn unreached_services(
             }
         })
     };
-    let all = state
-        .all::<Service>()
-        .filter(|it| it.spec.public_host_ports().next().is_some() && !is_reached(it));
-    let names = Vec::from_iter(all.map(|it| it.spec.name.as_str()));
-    (!names.is_empty()).then(|| {
+    let (mut notes, mut names) = (Vec::new(), Vec::new());
+    let all = state.all::<Service>();
+    for it in all.filter(|it| it.spec.public_host_ports().next().is_some() && !is_reached(it)) {
+        match report.dormant(state, (address, floating), &it.spec) {
+            Some(note) => notes.push(note),
+            None => names.push(it.spec.name.as_str()),
+        }
+    }
+    notes.truncate(MAX_NOTES);
+    notes.extend((!names.is_empty()).then(|| {
         format!(
             "the address does not reach the ports of {} in host mode",
             names.join(", ")
         )
-    })
+    }));
+    notes
 }
 
 /// A note for each service with a port that a node of an address keeps for another server.

@@ -127,6 +127,8 @@ fn change(
         ))
     } else if !floating.forwards(spec) {
         None
+    } else if let Some(dormant) = report.dormant(state, (address, floating), spec) {
+        Some(dormant)
     } else if !reaches(spec) {
         (before.is_some_and(answers) || known != ports).then(|| format!("address {address} does not reach {name} in host mode: its constraints exclude all nodes that can hold the address"))
     } else if let Some(((port, protocol), node)) = withheld {

@@ -138,7 +138,7 @@ impl Claims {
         let unconnected = self
             .alive
             .iter()
-            .filter(|it| matches!(&it.1.stance, Stance::Unfit(reason) if lacks_interface(reason)));
+            .filter(|it| matches!(&it.1.stance, Stance::Unfit(reason) if FloatingError::is_about_interface(reason)));
         let kept = self
             .offers
             .iter()
@@ -166,7 +166,7 @@ impl Claims {
 
     /// The nodes that show an interface for it. One that does not meet the constraints shows nothing.
     pub(super) fn connected(&self) -> BTreeSet<String> {
-        let is_hidden = |stance: &Stance| matches!(stance, Stance::Unfit(it) if it == Floating::UNMATCHED || lacks_interface(it));
+        let is_hidden = |stance: &Stance| matches!(stance, Stance::Unfit(it) if it == Floating::UNMATCHED || FloatingError::is_about_interface(it));
         let nodes = self.alive.iter().filter(|it| !is_hidden(&it.1.stance));
         nodes.map(|it| it.0.clone()).collect()
     }
@@ -258,11 +258,6 @@ impl Claims {
                 Stance::Holder(_) | Stance::Standby | Stance::Unfit(_) => None,
             })
     }
-}
-
-/// A carrier may come at any time.
-fn lacks_interface(reason: &str) -> bool {
-    FloatingError::is_about_interface(reason) && !FloatingError::is_about_carrier(reason)
 }
 
 fn may_hold(claim: &Claim) -> bool {
