@@ -76,6 +76,16 @@ pub(crate) fn forward(skb: Skb, net: NetId, header: &Header) -> Option<&'static 
     }
 }
 
+/// Sends the next packet of a client's flow to the slow path, too: the fast path asks no policy.
+#[inline(never)]
+pub(crate) fn keep_from_fast_path(net: NetId, header: &Header) {
+    if let Ok(key) = keep_forward(net, header)
+        && let Some(entry) = find(key)
+    {
+        entry.invalidate(key.tag());
+    }
+}
+
 /// Updates a flow by `key`, the entry that owns its state; `None` if there is no live one.
 #[inline(always)]
 pub(crate) fn by_owner(

@@ -67,6 +67,7 @@ pub(crate) fn forward(
         }
     };
     if is_refused(iface.net, header, translation) {
+        flows::keep_from_fast_path(iface.net, header);
         return answer::reject(skb, header, DropReason::Policy, back);
     }
     if translation.delivery.kind == delivery::TUNNEL && !size::fits(skb, header)? {

@@ -75,6 +75,29 @@ fn a_verdict_holds_for_one_client_and_port_in_a_burst() {
 }
 
 #[test]
+fn a_server_that_keeps_sending_opens_no_way_through_its_vip() {
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let (guarded, peer) = (Namespace::new(), Namespace::new());
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        let mut desired = services(&[&guarded, &peer]);
+        dataplane.apply(&desired).await.unwrap();
+        let server = socket(&guarded, 4000, (2, 50_000));
+        let client = peer.enter(|| UdpSocket::bind("0.0.0.0:50000").unwrap());
+        let send = || client.send_to(b"x", (addresses(1)[2], 4000)).unwrap();
+        send();
+        server.recv(&mut [0]).unwrap();
+        let policy = ("web-1".to_owned(), Enforcement::Enforce);
+        desired.policy.attachments.extend([policy]);
+        dataplane.apply(&desired).await.unwrap();
+        for _ in 0..5 {
+            send();
+            server.send(b"x").unwrap();
+        }
+        assert!(server.recv(&mut [0]).is_err());
+    });
+}
+
+#[test]
 fn requests_to_a_vip_get_replies_between_any_ports() {
     in_recycled_node("192.0.2.1/24", |directory| async move {
         let (peer, guarded) = (Namespace::new(), Namespace::new());
