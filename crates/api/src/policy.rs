@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use model::spec::policy::rule_texts;
+pub use model::spec::policy::rule_texts;
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
@@ -122,6 +122,13 @@ pub struct SuggestedLabels {
     pub gaps: Vec<String>,
 }
 
+/// Whether rules are given, and all are empty, as by a variable that is not set.
+#[must_use]
+pub fn is_blank(rules: &[String]) -> bool {
+    let is_separator = |it: char| it == ',' || it.is_whitespace();
+    !rules.is_empty() && rules.iter().all(|it| it.chars().all(is_separator))
+}
+
 /// The value of a label after rules were added and removed; `None` if there are none. A removed rule that is not there gets a warning.
 pub fn change_rules(
     label: &str,
@@ -144,6 +151,7 @@ pub fn change_rules(
             rules.push(rule);
         }
     }
+    warnings.extend(is_blank(added).then(|| format!("an empty rule adds nothing to {label}")));
     warnings.extend(missing.iter().map(|it| {
         if stated.is_none() && added.is_empty() {
             format!("{label} has no rule {it}: without that label, all is allowed")

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use crate::amend;
 use crate::canonical::{Checker, Scope};
 use crate::files::FileKind;
 use crate::merge::{merge, settle};
@@ -14,6 +13,7 @@ use crate::schema::{PROJECT, SERVICE, SERVICES};
 use crate::tree::{NODE_BYTES, Node, Value};
 use crate::variables::{self, Format, Variables};
 use crate::yaml;
+use crate::{amend, lists};
 
 /// The documents of a file that is named at `at`.
 pub(crate) fn parse(reader: &mut Reader<'_>, at: &Location, path: &Path) -> Result<Vec<Node>> {
@@ -79,10 +79,12 @@ pub(crate) fn combine(
                 extend_all(reader, services, &included["services"], (&path, scope))?;
             }
             merge(&mut project, included, PROJECT);
+            let earlier = lists::stated(&project);
             merge(&mut project, document, PROJECT);
             if let Some(stack) = scope.variables.get(variables::NAME_VARIABLE) {
                 amend::apply(&mut project, stack);
             }
+            lists::warn_of_wider(reader, &earlier, &project);
         }
         including.pop();
     }

@@ -14,6 +14,7 @@ mod complete;
 mod deployment;
 mod documents;
 mod files;
+mod lists;
 mod load;
 mod lower;
 mod merge;

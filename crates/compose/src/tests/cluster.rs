@@ -35,7 +35,11 @@ networks:
 ---
 networks: {c: {driver_opts: {netd.allow.from: none}}}
 ";
-    let stack = deploy(text).unwrap().spec;
+    let deployment = deploy(text).unwrap();
+    let wider = "earlier netd.allow.from of network a, and allows what that lacks: mon\n";
+    assert!(warnings(&deployment).contains(wider));
+    assert_eq!(warnings(&deployment).matches("earlier").count(), 1);
+    let stack = deployment.spec;
     assert_eq!(stack.services[0].labels[api::ALLOW_TO], "none");
     let lists = stack
         .networks

@@ -258,6 +258,7 @@ impl<'a> Access<'a> {
                 continue;
             };
             losses.extend(match new.as_ref().and_then(|it| it.from.get(network)) {
+                Some(rules) if opens(&before, rules) => Some(Loss::whole(FROM, format!("service {name} admits all clients"))),
                 Some(rules) => added(&before, rules).map(|it| Loss::partial(FROM, format!("service {name} admits more clients: {it}"))),
                 None => Some(Loss::whole(FROM, format!("service {name} loses the list of clients of network {source}: {network} has none"))),
             });
@@ -362,6 +363,12 @@ impl Loss {
             text,
         }
     }
+}
+
+/// Whether only the `new` list admits all clients on all ports.
+pub(super) fn opens(old: &[Rule<Clients>], new: &[Rule<Clients>]) -> bool {
+    let is_open = |it: &[Rule<Clients>]| it.iter().any(|it| it.peer.is_any() && it.ports.is_none());
+    is_open(new) && !is_open(old)
 }
 
 /// The `new` rules that none of the `old` covers, if there are any.

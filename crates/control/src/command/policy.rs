@@ -1,7 +1,5 @@
 //! Checks of a network policy that need the state of the cluster, and the list of a network.
 
-use std::collections::BTreeSet;
-
 use formats::Format;
 use model::FIRST_EPHEMERAL;
 use model::Id;
@@ -133,9 +131,12 @@ pub fn change_network_clients(
     let mut warnings = Vec::from_iter(idle);
     let names = Vec::from_iter(guarded.iter().map(|it| it.name.as_str())).join(", ");
     let warning = super::access::added(&old, &rules(&spec)).filter(|_| !names.is_empty()).map(|rules| {
-        format!("{names} now admit {rules} too, beside their own lists; to open only the other members, remove all rules, and then `none`")
+        format!("this adds {rules} to the own lists of {names}, too; to open only the other members, remove all rules, and then `none`")
     });
     warnings.extend(warning);
+    if implied.is_some() && super::access::opens(&old, &rules(&spec)) {
+        warnings.push(format!("network {} admits all clients", spec.name));
+    }
     let audited = members().filter(|it| it.any_label(MODE) == Some("audit"));
     warnings.extend(audited.map(|it| format!("{} is under audit, and refuses nothing", it.name)));
     keep_in_rollback(draft, id, &spec);
@@ -191,6 +192,25 @@ pub(super) fn wider_networks(state: &State, spec: &ServiceSpec) -> Vec<String> {
     warnings
 }
 
+/// Warnings of the ports that lack the restriction of another to their target.
+fn bypasses(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    let ports = &spec.endpoint.ports;
+    ports.iter().filter_map(move |port| {
+        let others = || ports.iter().filter(|it| it.target == port.target);
+        let lacked = if spec.clients(port).is_empty() && others().any(|it| !it.from.is_empty()) {
+            "a list of clients, and another that is open to all"
+        } else if spec.rate(port).is_none() && others().any(|it| it.rate.is_some()) {
+            "a rate limit, and another without one"
+        } else {
+            return None;
+        };
+        Some(format!(
+            "{} has a port to {} with {lacked}",
+            spec.name, port.target
+        ))
+    })
+}
+
 /// Warnings for the parts of a service's policy that do not restrict what they seem to. The services that are `coming` count as present.
 pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
     let (name, policy) = (&spec.name, Policy::of_service(spec).unwrap_or_default());
@@ -203,22 +223,7 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec]
             "{name} has no list to enforce, and is open: add {FROM} or {TO}"
         ));
     }
-    let ports = &spec.endpoint.ports;
-    let guarded = BTreeSet::from_iter(
-        ports
-            .iter()
-            .filter(|it| !it.from.is_empty())
-            .map(|it| it.target),
-    );
-    let open = ports
-        .iter()
-        .filter(|it| guarded.contains(&it.target) && spec.clients(it).is_empty());
-    warnings.extend(open.map(|it| {
-        format!(
-            "{name} has a port to {} with a list of clients, and another that is open to all",
-            it.target
-        )
-    }));
+    warnings.extend(bypasses(spec));
     for (host, address) in spec.task.process.container.iter().flat_map(|it| &it.hosts) {
         let rules = || policy.to.iter().flatten().map(|it| &it.peer);
         if rules().any(|it| it.has_name(&host.to_ascii_lowercase()))

@@ -89,6 +89,10 @@ pub(crate) async fn update(
     name: &str,
     change: &NetworkChange,
 ) -> Result<Accepted, Refusal> {
+    if api::is_blank(&change.allow_from_add) {
+        let text = "the rule to add is empty: name a client, such as api:5432";
+        return Err(Refusal::Unusable(text.to_owned()));
+    }
     let manager = agent.manager()?;
     let subnets = change.subnets.iter().map(|it| spec::subnet(*it));
     let subnets: Vec<_> = subnets.collect();
