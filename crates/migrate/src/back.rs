@@ -13,7 +13,7 @@ use crate::data::{idle_copies, other_copies, stop_order};
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::{service_of_task, text};
-use crate::plan::{Remarks, groups, select};
+use crate::plan::{groups, select};
 use crate::room::start_order;
 use crate::session::Migration;
 use crate::spec;
@@ -35,6 +35,7 @@ impl Migration {
             for group in &selected {
                 self.check_return(&survey, group, &selected).await?;
                 self.check_half_moved(&survey, group).await?;
+                self.check_untaken(&survey, group).await?;
             }
             self.check_orphans(&journal, &survey, stacks).await?;
             let all = selected.clone();
@@ -112,6 +113,8 @@ impl Migration {
         {
             journal.enter(&self.netd, group, Phase::Starting).await?;
         }
+        // After an interruption, a prune may have emptied them.
+        let has_seen_volumes = group.phase != Phase::Returning;
         if matches!(group.phase, Phase::Switching | Phase::Moved) {
             self.find_volumes(survey, group).await?;
             journal.enter(&self.netd, group, Phase::Returning).await?;
@@ -123,7 +126,9 @@ impl Migration {
                 self.remove_guards(group).await?;
                 let own = self.netd.cluster_volumes().await?;
                 self.give_volumes(survey, group).await?;
-                self.note_emptied(survey, &own, group).await?;
+                if has_seen_volumes {
+                    self.note_emptied(survey, &own, group).await?;
+                }
             }
             journal.enter(&self.netd, group, Phase::Resuming).await?;
         }
@@ -167,18 +172,19 @@ impl Migration {
             self.netd.remove(Resource::Service, &service.id).await?;
         }
         // Binds have no record of their users, so the nodes are asked.
-        self.until(async || {
-            let mut left = Vec::new();
-            for machine in survey.reachable() {
-                let tasks: Vec<String> = self.on(&machine.node, Step::Tasks).await?;
-                let own = tasks.iter().filter(|it| {
-                    service_of_task(it).is_some_and(|it| group.services.contains_key(it))
-                });
-                left.extend(own.map(|it| format!("{it} still runs on {}", machine.node.name)));
-            }
-            Ok(left)
-        })
-        .await
+        self.for_stops(survey, group)
+            .until(async || {
+                let mut left = Vec::new();
+                for machine in survey.reachable() {
+                    let tasks: Vec<String> = self.on(&machine.node, Step::Tasks).await?;
+                    let own = tasks.iter().filter(|it| {
+                        service_of_task(it).is_some_and(|it| group.services.contains_key(it))
+                    });
+                    left.extend(own.map(|it| format!("{it} still runs on {}", machine.node.name)));
+                }
+                Ok(left)
+            })
+            .await
     }
 
     async fn give_volumes(&self, survey: &Survey, group: &Group) -> Result<()> {
@@ -286,28 +292,6 @@ impl Migration {
             self.hand_ports_to(swarm, survey, group).await?;
         }
         Ok(())
-    }
-
-    async fn check_files(&self, group: &Group) -> Result<()> {
-        let expected = Vec::from_iter(group.volumes().into_iter().filter(|it| it.had_files));
-        if expected.is_empty() {
-            return Ok(());
-        }
-        let (now, mut remarks) = (self.survey().await?, Remarks::default());
-        for it in expected
-            .iter()
-            .filter(|it| !now.has_files(&it.node, &it.name))
-        {
-            remarks.object(
-                &self.options,
-                &it.name,
-                format!(
-                    "volume {} on {} has lost its files: restore them into dockerd's volume",
-                    it.name, it.node
-                ),
-            );
-        }
-        refuse(remarks.blockers.into_iter().collect())
     }
 
     async fn resume_specs(&self, survey: &Survey, group: &Group) -> Result<()> {

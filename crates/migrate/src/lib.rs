@@ -24,6 +24,7 @@ mod guards;
 mod holders;
 mod journal;
 mod listeners;
+mod losses;
 #[cfg(target_os = "linux")]
 mod node;
 mod objects;

@@ -64,7 +64,7 @@ impl Migration {
         .await
     }
 
-    async fn listeners(&self, side: Side<'_>, survey: &Survey) -> Result<Vec<Listener>> {
+    pub(crate) async fn listeners(&self, side: Side<'_>, survey: &Survey) -> Result<Vec<Listener>> {
         let asked = survey
             .members()
             .map(|it| self.on::<Vec<Listener>>(&it.1.node, Step::Listeners));
@@ -115,6 +115,7 @@ mod tests {
         };
         let is_late = |tasks: &[&[u16]]| {
             let task = |ports: &&[u16]| Listener {
+                peers: BTreeSet::new(),
                 task: "web.1.a".to_owned(),
                 is_in_netd: true,
                 ports: ports.iter().copied().filter(|it| *it <= 1023).collect(),

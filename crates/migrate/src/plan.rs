@@ -1,15 +1,16 @@
 //! Groups of services, and the differences and obstacles of a move. Nothing here changes either cluster.
 
+mod networks;
 mod nodes;
 mod services;
 
 use std::collections::BTreeSet;
 
 use api::NodeApi as _;
-use ipnetwork::IpNetwork;
 use serde::Serialize;
 use serde_json::Value;
 
+pub(crate) use self::networks::network_conflict;
 use crate::data::{foreign_users, locate, needed_paths, stray_volumes};
 use crate::engine::Call;
 use crate::error::{Error, Result};
@@ -209,37 +210,6 @@ fn split_volumes(group: &Group, survey: &Survey) -> BTreeSet<String> {
     volumes.filter(is_local).filter_map(obstacle).collect()
 }
 
-/// An obstacle if netd's `own` network has the name or the addresses of one of the swarm, and cannot stand for it.
-pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<String> {
-    let subnets = |it: &Value| {
-        let all = items(&it["IPAM"]["Config"]).iter();
-        Vec::<IpNetwork>::from_iter(all.filter_map(|it| text(&it["Subnet"]).parse().ok()))
-    };
-    let name = text(&own["Name"]);
-    if network["Name"] != name {
-        let overlaps = |one: &IpNetwork| {
-            subnets(own)
-                .iter()
-                .any(|it| it.contains(one.network()) || one.contains(it.network()))
-        };
-        let is_in_the_way = own["Driver"] == "overlay"
-            && own["Ingress"] != true
-            && subnets(network).iter().any(overlaps);
-        return is_in_the_way.then(|| {
-            format!(
-                "netd's network {name} has addresses of {}: remove it there",
-                text(&network["Name"])
-            )
-        });
-    }
-    let is_same = subnets(network).iter().all(|it| subnets(own).contains(it))
-        && ["Driver", "Internal", "Attachable"]
-            .iter()
-            .all(|it| own[it] == network[it])
-        && (network["Options"]["encrypted"].is_null() || !own["Options"]["encrypted"].is_null());
-    (!is_same).then(|| format!("netd has a network {name} with other settings: remove it there"))
-}
-
 /// The things that tie a service to others.
 pub(crate) fn links(service: &Object, survey: &Survey) -> BTreeSet<String> {
     let networks = survey
@@ -367,7 +337,11 @@ impl Migration {
             next: next(groups, survey),
         };
         let volumes = self.netd.cluster_volumes().await?;
-        let networks: Vec<Value> = Call::get("/networks").to(&self.netd).await?;
+        let own: Vec<Value> = Call::get("/networks").to(&self.netd).await?;
+        let configs: Vec<Object> = Call::get("/configs").to(&self.netd).await?;
+        let listeners = self
+            .listeners(Side::Swarm(survey.manager()), survey)
+            .await?;
         for group in groups {
             let mut all = Vec::new();
             for (name, member) in &group.services {
@@ -392,11 +366,13 @@ impl Migration {
                         .networks_of(service)
                         .filter(|it| it["Driver"] == "overlay")
                     {
-                        let conflicts = networks
-                            .iter()
-                            .filter_map(|it| network_conflict(network, it));
+                        let conflicts = networks::conflicts(network, &own);
                         shown.remarks.blockers.extend(conflicts);
                     }
+                    let peers = services::peers(service, survey, &listeners);
+                    networks::check_peers(peers, (survey, &own), &self.options, &mut shown.remarks);
+                    let replaced = services::replaced_configs(service, survey, &configs);
+                    shown.remarks.blockers.extend(replaced);
                     self.examine_tasks(survey, service, &mut shown.remarks)
                         .await?;
                     self.try_spec(spec::translate(service, survey, member), &mut shown.remarks)

@@ -1,7 +1,7 @@
 //! The requests that netctl sends to single nodes, and their answers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -114,7 +114,7 @@ pub(crate) struct Sender {
     pub(crate) is_local: bool,
 }
 
-/// The TCP ports that a container serves to others.
+/// The TCP ports that a container serves to others, and its peers.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Listener {
     pub(crate) task: String,
@@ -125,6 +125,8 @@ pub(crate) struct Listener {
     pub(crate) bound_ports: BTreeSet<u16>,
     /// On 127.0.0.1.
     pub(crate) local_ports: BTreeSet<u16>,
+    /// The other ends of its open and recent connections.
+    pub(crate) peers: BTreeSet<IpAddr>,
 }
 
 /// The objects of a dockerd that must get no twin in netd.

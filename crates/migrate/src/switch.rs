@@ -242,6 +242,17 @@ impl Migration {
         Ok(())
     }
 
+    /// This command with time for the slowest stop of a group's tasks.
+    pub(crate) fn for_stops(&self, survey: &Survey, group: &Group) -> Self {
+        let all = group
+            .services
+            .iter()
+            .flat_map(|(name, it)| [survey.service(&it.id), survey.own(name)]);
+        let periods = all.filter_map(|it| spec::container(&it?.spec)["StopGracePeriod"].as_u64());
+        let longest = Duration::from_nanos(periods.max().unwrap_or(0));
+        self.with_timeout(self.options.timeout.saturating_add(longest))
+    }
+
     async fn park_at_once(&self, survey: &Survey, group: &Group) -> Result<()> {
         let swarm = Side::Swarm(survey.manager());
         let mut services = self.services(swarm, group).await?;
@@ -278,11 +289,12 @@ impl Migration {
                 format!("{} still runs on {}", it.name(), machine.node.name)
             })))
         };
-        self.until(async || {
-            Ok(try_join_all(survey.members().map(|it| running(it.1)))
-                .await?
-                .concat())
-        })
-        .await
+        self.for_stops(survey, group)
+            .until(async || {
+                Ok(try_join_all(survey.members().map(|it| running(it.1)))
+                    .await?
+                    .concat())
+            })
+            .await
     }
 }

@@ -61,6 +61,15 @@ mkdir shared
 for node in n1 n2; do start on-$node --constraint node.hostname==$node --mount src=split,dst=/data --mount "type=bind,src=$PWD/shared,dst=/shared" web:1; done
 for node in n1 n2; do eventually in_swarm $node on-$node true; done
 refuses '*separate volumes split on n1, n2' migrate move on-n1 on-n2
+swarm network create -d overlay --subnet 172.30.7.0/24 kept >/dev/null
+echo old | netctl config create conf - >/dev/null
+echo new | swarm config create conf - >/dev/null
+start client --replicas 0 --network kept --config conf --env DB=10.201.3.4:5432 web:1
+refuses "config conf has other data*10.201.3.4, which is hidden by netd's network ingress*kept overlaps 172.30.0.0/16" migrate move client
+swarm service rm client >/dev/null
+swarm network rm kept >/dev/null
+swarm config rm conf >/dev/null
+netctl config rm conf >/dev/null
 start job --host host:host-gateway --mode replicated-job --mount "type=bind,src=$PWD/shared,dst=/shared" web:1 true
 refuses 'second writer of*shared*host-gateway is' migrate move job
 swarm network create -d overlay --internal -o com.docker.network.bridge.enable_icc=false closed >/dev/null
@@ -355,7 +364,7 @@ create loose_late --label com.docker.stack.namespace=loose --replicas 0 web:1
 refuses 'the swarm lacks loose_late' migrate back loose
 netctl service rm loose_late >/dev/null
 for node in n1 n2; do swarm node update --availability pause $node >/dev/null; done
-migrate back loose --ignore guest --ignore nodes >returning &
+migrate back loose --ignore guest --ignore start:loose >returning &
 eventually grep -q 'starting the swarm' returning
 eventually update loose --label-add changed=yes
 for node in n1 n2; do swarm node update --availability active $node >/dev/null; done
@@ -366,7 +375,7 @@ refuses 'loose has changed in netd' migrate back loose --force
 migrate move loose >&2
 rm returning
 for node in n1 n2; do swarm node update --availability pause $node >/dev/null; done
-"$PROGRAMS/netctl" --socket n1.sock migrate back loose --ignore loose --ignore guest --ignore nodes 2>returning &
+"$PROGRAMS/netctl" --socket n1.sock migrate back loose --ignore loose --ignore guest --ignore start:loose 2>returning &
 eventually grep -q 'starting the swarm' returning
 kill -INT $!
 wait $! && fail 'an interrupted return has succeeded'
@@ -465,4 +474,4 @@ migrate move same >&2
 daemon kill n2
 refuses 'node n2' migrate move db
 # The swarm would start it on another node's files.
-refuses 'node n2 is needed' migrate back same --ignore nodes
+refuses '@(may still write on n2|node n2 is needed)' migrate back same --ignore nodes

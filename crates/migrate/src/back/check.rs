@@ -441,7 +441,7 @@ impl Migration {
         }
         lacks.retain(|(is_needed, _)| *is_needed || !has_node && member.running > 0);
         for (_, reason) in lacks {
-            remarks.object(&self.options, "nodes", reason);
+            remarks.object(&self.options, &format!("start:{name}"), reason);
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::NodeApi as _;
 
-use crate::data::{has_volumes_by_slot, locate, names};
+use crate::data::{binds, has_volumes_by_slot, locate, names};
 use crate::error::{Error, Result};
 use crate::journal::{Group, Member, Phase, VolumeCopy};
 use crate::objects::{Object, list};
@@ -37,11 +37,14 @@ impl Migration {
                     .iter()
                     .any(|it| it.node.name == *node && it.fault.is_some())
             };
+            // A machine whose dockerd is ready lives, and the swarm may start a task beside netd's.
+            let has_hidden_node = survey.nodes.iter().any(|it| {
+                it.status["State"] == "ready" && survey.members().all(|known| known.0.id != it.id)
+            });
+            let writes = !member.volumes.is_empty()
+                || has_hidden_node && binds(&service.spec).any(|it| it["ReadOnly"] != true);
             if let Some(task) = tasks.iter().find(|it| {
-                it.service == *name
-                    && it.state == "running"
-                    && is_silent(&it.node)
-                    && !member.volumes.is_empty()
+                it.service == *name && it.state == "running" && is_silent(&it.node) && writes
             }) {
                 return Err(Error::blocked(format!(
                     "{} may still write on {}, which does not answer",

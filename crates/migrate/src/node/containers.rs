@@ -17,6 +17,7 @@ use crate::step::{Listener, Sender};
 const SELF: &str = "/proc/self";
 /// States of include/net/tcp_states.h.
 const ESTABLISHED: &str = "01";
+const TIME_WAIT: &str = "06";
 const CLOSE: &str = "07";
 const LISTEN: &str = "0A";
 
@@ -52,7 +53,19 @@ pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
                     !address.is_loopback() && !address.is_unspecified()
                 }
             };
+            let connected = [
+                ("tcp", ESTABLISHED),
+                ("tcp", TIME_WAIT),
+                ("udp", ESTABLISHED),
+            ];
+            let connected = connected.map(|(protocol, state)| sockets(&process, protocol, state));
+            // Clients may be many.
+            let outgoing = connected
+                .iter()
+                .flatten()
+                .filter(|it| all.iter().all(|own| own.port() != it.0.port()));
             Listener {
+                peers: outgoing.map(|it| it.1.ip()).collect(),
                 task,
                 is_in_netd,
                 ports: ports(&|it| it.is_unspecified()),

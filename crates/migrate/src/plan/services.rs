@@ -1,13 +1,17 @@
 //! Obstacles and differences of one service.
 
+mod contents;
 mod templates;
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::Path;
 
 use api::cluster::NetworkSpec;
 use serde_json::{Value, json};
 
+use self::contents::stated_addresses;
+pub(super) use self::contents::{peers, replaced_configs};
 use super::Remarks;
 use crate::data::{binds, has_volumes_by_slot, host_paths, locate, names};
 use crate::journal::Member;
@@ -136,19 +140,11 @@ impl Check<'_> {
         for reason in self.survey.lost_senders(service, is_connected) {
             self.remarks.object(self.options, "senders", reason);
         }
-        let container = spec::container(&service.spec);
-        let configs = self.configs(|_| true);
-        let mut texts = ["Hosts", "Env", "Command", "Args"]
-            .iter()
-            .flat_map(|it| items(&container[it]))
-            .map(text)
-            .chain([&*configs]);
-        if texts.any(|it| {
-            it.starts_with("host-gateway ")
-                || it
-                    .split(|it: char| !it.is_ascii_digit() && it != '.')
-                    .any(|it| ["172.17.0.1", "172.18.0.1"].contains(&it))
-        }) {
+        let mut hosts = items(&spec::container(&service.spec)["Hosts"]).iter();
+        let bridges = [17, 18].map(|it| IpAddr::from([172, it, 0, 1]));
+        if hosts.any(|it| text(it).starts_with("host-gateway "))
+            || !stated_addresses(service, self.survey).is_disjoint(&bridges.into())
+        {
             self.remarks.object(self.options, "gateway", "in netd host-gateway is the node's own address, and the addresses of dockerd's bridges end with it: let the host's servers listen on the node's".to_owned());
         }
         if spec::mounts(&service.spec).any(|it| text(&it["Source"]).ends_with("/docker.sock")) {
@@ -216,7 +212,7 @@ impl Check<'_> {
         let added = list(spec::added_constraints(self.service, survey, &self.member));
         if !added.is_empty() && !self.member.is_loose {
             self.note(format!(
-                "it stays with its files by the constraint {added}, which deploys keep"
+                "it stays with its files by the constraint {added}, which deploys keep; if other nodes have them too, `--constraint-rm` lets it fail over again"
             ));
         } else if !added.is_empty()
             && (survey.is_on_host(self.service)
@@ -242,6 +238,15 @@ impl Check<'_> {
                 && survey.tasks(&service.id).any(|it| it.0.node.name == *name)
             {
                 self.remarks.object(self.options, name, format!("{name} is paused in the swarm, which could not start it again after a failed move: make it active"));
+            }
+            // Otherwise `prepare` copies the drain.
+            if theirs.spec["Availability"] == "drain"
+                && json!(machine.node.spec.availability) == "active"
+                && !survey.own.is_empty()
+                && self.member.nodes.is_empty()
+                && spec::allows(&service.spec, theirs)
+            {
+                self.remarks.object(self.options, "drains", format!("{name} is drained only in the swarm, and would get its tasks: run `netctl node update --availability drain {name}`"));
             }
             let is_bound = spec::is_global(&service.spec)
                 || spec::constraints(&service.spec).next().is_some()

@@ -88,27 +88,33 @@ impl Check<'_> {
             .object(self.options, self.service.name(), reason.to_owned());
     }
 
-    /// The text of some of its configs.
-    pub(super) fn configs(&self, is_wanted: fn(&&Object) -> bool) -> String {
-        let all = self.used("Config", &self.survey.configs).filter(is_wanted);
-        let data = all.filter_map(|it| STANDARD.decode(text(&it.spec["Data"])).ok());
-        String::from_iter(
-            data.filter_map(|it| String::from_utf8(it).ok())
-                .map(|it| it + "\n"),
-        )
+    fn configs(&self, is_wanted: fn(&&Object) -> bool) -> String {
+        config_texts(used(self.service, "Config", &self.survey.configs).filter(is_wanted))
     }
 
     /// The plan reads no secret.
     fn has_templated_secret(&self) -> bool {
-        self.used("Secret", &self.survey.secrets)
-            .any(|it| is_template(&it))
+        used(self.service, "Secret", &self.survey.secrets).any(|it| is_template(&it))
     }
+}
 
-    fn used<'a>(&'a self, kind: &'a str, all: &'a [Object]) -> impl Iterator<Item = &'a Object> {
-        let used = items(&spec::container(&self.service.spec)[format!("{kind}s")]);
-        all.iter()
-            .filter(move |object| used.iter().any(|it| it[format!("{kind}ID")] == object.id))
-    }
+pub(super) fn config_texts<'a, I: Iterator<Item = &'a Object>>(configs: I) -> String {
+    let data = configs.filter_map(|it| STANDARD.decode(text(&it.spec["Data"])).ok());
+    String::from_iter(
+        data.filter_map(|it| String::from_utf8(it).ok())
+            .map(|it| it + "\n"),
+    )
+}
+
+/// The secrets or configs of a service, among `all`.
+pub(super) fn used<'a>(
+    service: &'a Object,
+    kind: &'a str,
+    all: &'a [Object],
+) -> impl Iterator<Item = &'a Object> {
+    let used = items(&spec::container(&service.spec)[format!("{kind}s")]);
+    all.iter()
+        .filter(move |object| used.iter().any(|it| it[format!("{kind}ID")] == object.id))
 }
 
 fn is_template(object: &&Object) -> bool {

@@ -1,0 +1,86 @@
+//! The addresses that netd has for itself, against the swarm's networks and the servers that its tasks use.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use ipnetwork::IpNetwork;
+use serde_json::Value;
+
+use super::Remarks;
+use crate::objects::{items, text};
+use crate::session::Options;
+use crate::survey::Survey;
+
+fn subnets(network: &Value) -> Vec<IpNetwork> {
+    let all = items(&network["IPAM"]["Config"]).iter();
+    Vec::from_iter(all.filter_map(|it| text(&it["Subnet"]).parse().ok()))
+}
+
+fn overlaps(network: &Value, other: IpNetwork) -> bool {
+    let mut all = subnets(network).into_iter();
+    all.any(|it| it.contains(other.network()) || other.contains(it.network()))
+}
+
+/// The obstacles to a copy of a network of the swarm, beside netd's `own`.
+pub(super) fn conflicts(network: &Value, own: &[Value]) -> Vec<String> {
+    let kept = model::kept_ranges().filter(|it| overlaps(network, *it));
+    let name = text(&network["Name"]);
+    kept.map(|it| {
+        format!(
+            "network {name} overlaps {it}, which netd keeps: give it another subnet in the swarm"
+        )
+    })
+    .chain(own.iter().filter_map(|it| network_conflict(network, it)))
+    .collect()
+}
+
+/// An obstacle if netd's `own` network has the name or the addresses of one of the swarm, and cannot stand for it.
+pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<String> {
+    let name = text(&own["Name"]);
+    if network["Name"] != name {
+        let is_in_the_way =
+            own["Driver"] == "overlay" && subnets(own).iter().any(|it| overlaps(network, *it));
+        let remedy = if own["Ingress"] == true {
+            format!("run `netctl network update {name} --subnet`")
+        } else {
+            "remove it there".to_owned()
+        };
+        let theirs = text(&network["Name"]);
+        return is_in_the_way
+            .then(|| format!("netd's network {name} has addresses of {theirs}: {remedy}"));
+    }
+    let is_same = subnets(network).iter().all(|it| subnets(own).contains(it))
+        && ["Driver", "Internal", "Attachable"]
+            .iter()
+            .all(|it| own[it] == network[it])
+        && (network["Options"]["encrypted"].is_null() || !own["Options"]["encrypted"].is_null());
+    (!is_same).then(|| format!("netd has a network {name} with other settings: remove it there"))
+}
+
+/// Adds an obstacle for each outside server of a service that netd's gateways hide, or the ingress among its `own` networks.
+pub(super) fn check_peers(
+    mut peers: BTreeSet<IpAddr>,
+    (survey, own): (&Survey, &[Value]),
+    options: &Options,
+    remarks: &mut Remarks,
+) {
+    let theirs = Vec::from_iter(survey.networks.values().flat_map(subnets));
+    peers.retain(|peer| theirs.iter().all(|it| !it.contains(*peer)));
+    let ingress = own.iter().filter(|it| it["Ingress"] == true);
+    let networks = ingress.flat_map(|network| {
+        let name = text(&network["Name"]);
+        let hider = format!("network {name}: run `netctl network update {name} --subnet`");
+        subnets(network)
+            .into_iter()
+            .map(move |it| (it, hider.clone()))
+    });
+    let pools =
+        model::kept_ranges().filter(|it| matches!(it.ip(), IpAddr::V4(it) if it.is_private()));
+    let pools = pools.map(|it| (it, format!("gateways in {it}")));
+    for (subnet, hider) in networks.chain(pools) {
+        if let Some(peer) = peers.iter().find(|it| subnet.contains(**it)) {
+            let reason = format!("it uses {peer}, which is hidden by netd's {hider}");
+            remarks.object(options, "subnets", reason);
+        }
+    }
+}
