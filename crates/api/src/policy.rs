@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-pub use model::spec::policy::rule_texts;
+use model::spec::policy::rule_texts;
+pub use model::spec::policy::wider_rules;
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;

@@ -163,7 +163,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         shows 'loses the list of clients of network shop_app' netctl service update -d --network-rm shop_app --network-add odd shop_web
         sed -i 's/, com.docker.network.bridge.enable_icc: "false"//' compose.yaml
         netctl service update -d --policy audit --allow-from-add probe:80 shop_api
-        shows 'shop_api.* now admit probe too' netctl network update --allow-from-add probe shop_app
+        shows 'adds probe to the own lists of .*shop_api' netctl network update --allow-from-add probe shop_app
         shows 'also admits .*probe' netctl service create -d --name shut --replicas 0 --network shop_app --allow-from none --image web:1
         netctl network update --allow-from-add api odd; shows 'odd loses the restriction' netctl network update --allow-from-rm api --allow-from-rm none odd
         shows '`probe` still allows' netctl service update -d --allow-from-rm probe:80 shop_api

@@ -29,7 +29,7 @@ networks: {c: {}, a: {name: backend, driver_opts: {netd.allow.from: api}}, b: {n
 #> compose.override.yml
 services: {php8-2: {deploy: {labels: {netd.allow.to: none}}}}
 networks:
-  list-of-backend: {name: backend, driver_opts: {netd.allow.from: 'api, mon'}}
+  list-of-backend: {name: backend, driver_opts: {netd.allow.from: 'api:80, mon'}}
   other: {driver_opts: {netd.allow.from: web}}
   list-of-last: {name: shop_c, driver_opts: {netd.allow.from: web}}
 ---
@@ -45,7 +45,7 @@ networks: {c: {driver_opts: {netd.allow.from: none}}}
         .networks
         .iter()
         .map(|it| &it.driver_options[api::ALLOW_FROM]);
-    assert_eq!(Vec::from_iter(lists), ["api, mon", "none", "web"]);
+    assert_eq!(Vec::from_iter(lists), ["api:80, mon", "none", "web"]);
 }
 
 #[test]

@@ -196,7 +196,11 @@ pub(super) fn wider_networks(state: &State, spec: &ServiceSpec) -> Vec<String> {
 fn bypasses(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     let ports = &spec.endpoint.ports;
     ports.iter().filter_map(move |port| {
-        let others = || ports.iter().filter(|it| it.target == port.target);
+        let others = || {
+            ports
+                .iter()
+                .filter(|it| super::access::has_same_target(it, port))
+        };
         let lacked = if spec.clients(port).is_empty() && others().any(|it| !it.from.is_empty()) {
             "a list of clients, and another that is open to all"
         } else if spec.rate(port).is_none() && others().any(|it| it.rate.is_some()) {

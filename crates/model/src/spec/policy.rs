@@ -8,7 +8,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use super::{Labels, NetworkSpec, STACK_LABEL, ServiceSpec};
-use crate::policy::{BadRule, Clients, Destination, Rule, TaskPolicy};
+use crate::policy::{BadRule, Clients, Destination, Peer, Rule, TaskPolicy};
 
 /// The label, or option of a network, with the clients that may connect.
 pub const FROM: &str = "netd.allow.from";
@@ -226,6 +226,25 @@ const NONE: &str = "none";
 fn clients(text: &str, labels: &Labels) -> Result<Vec<Rule<Clients>>, BadPolicy> {
     let stack = labels.get(STACK_LABEL).map(String::as_str);
     list(FROM, text, |rule| Rule::clients(rule, stack))
+}
+
+/// The rules of the `new` value of [`FROM`] or [`TO`] that the `old` one does not cover; none if either is invalid.
+#[must_use]
+pub fn wider_rules(label: &str, old: &str, new: &str) -> Vec<String> {
+    fn wider<P: Peer>(lists: [Result<Vec<Rule<P>>, BadPolicy>; 2]) -> Vec<String> {
+        let [Ok(old), Ok(new)] = lists else {
+            return Vec::new();
+        };
+        let wider = new
+            .into_iter()
+            .filter(|rule| !old.iter().any(|it| it.covers(rule)));
+        wider.map(|it| it.text).collect()
+    }
+    if label == TO {
+        wider([old, new].map(|it| list(TO, it, Rule::outside)))
+    } else {
+        wider([old, new].map(|it| clients(it, &Labels::new())))
+    }
 }
 
 /// The texts of the rules in a list.
