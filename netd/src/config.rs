@@ -132,6 +132,13 @@ impl Source {
         }
     }
 
+    pub(crate) const fn managed(&self) -> Option<&Managed> {
+        match self {
+            Self::Managers(managed) => Some(managed),
+            Self::File | Self::Others(_) => None,
+        }
+    }
+
     /// Whether managers configure this node.
     pub(crate) const fn is_managed(&self) -> bool {
         matches!(self, Self::Managers(_))

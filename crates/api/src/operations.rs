@@ -145,9 +145,9 @@ macro_rules! operations {
         /// Unlocks a manager; 401 for a wrong key, 409 if it is not locked.
         fn unlock(json key: &'a UnlockKey) -> json Reference = POST "/cluster/unlock" Usual;
         /// Ends the node's tasks, and leaves the cluster.
-        fn leave_cluster() -> json Reference = POST "/cluster/leave" Slow;
+        fn leave_cluster() -> json Reference = POST "/cluster/leave" Long;
         /// The same even if the cluster loses a manager.
-        fn force_leave_cluster() -> json Reference = POST "/cluster/leave/force" Slow;
+        fn force_leave_cluster() -> json Accepted = POST "/cluster/leave/force" Long;
 
         /// Gives the cluster another spec. From here to the networks, nodes that are no managers refuse with 503.
         fn update_cluster(json change: &'a Change<ClusterSpec>) -> json Reference = POST "/cluster/update" Usual;
@@ -189,7 +189,7 @@ macro_rules! operations {
         /// A step of `netctl migrate` on a node. Its form is private to each release.
         fn migration_step(path name: &'a str, large_json step: &'a Value) -> json Value = POST "/nodes/{name}/migration" Never;
         /// Removes a node, though it may come back.
-        fn force_remove_node(path name: &'a str) -> json Accepted = POST "/nodes/{name}/remove/force" Usual;
+        fn force_remove_node(path name: &'a str) -> json Accepted = POST "/nodes/{name}/remove/force" Slow;
         /// All services.
         fn services() -> json Vec<Service> = GET "/services" Usual;
         /// One service.

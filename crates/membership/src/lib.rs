@@ -167,6 +167,7 @@ enum MembershipRequest {
     Join(JoinRequest, Answer),
     /// `true` forces a manager to leave.
     Leave(bool, Answer),
+    CheckLeave(oneshot::Sender<Option<MembershipError>>),
     Unlock(UnlockKey, Answer),
     Close(oneshot::Sender<()>),
 }
@@ -324,6 +325,20 @@ impl Membership {
             .await
     }
 
+    /// Changes nothing.
+    ///
+    /// # Errors
+    /// When a member cannot leave without force.
+    pub async fn check_leave(&self) -> Result<(), MembershipError> {
+        let (answer, answered) = oneshot::channel();
+        let _ = self
+            .requests
+            .send(MembershipRequest::CheckLeave(answer))
+            .await;
+        let refusal = answered.await.map_err(|_| MembershipError::Ending)?;
+        refusal.map_or(Ok(()), Err)
+    }
+
     /// Closes the session and the manager before netd ends. Tasks continue to run.
     pub async fn close(&self) {
         let (closing, closed) = oneshot::channel();
@@ -399,6 +414,10 @@ async fn run(context: Arc<NodeContext>, mut requests: mpsc::Receiver<MembershipR
             }
             MembershipRequest::Leave(forced, answer) => {
                 let _ = answer.send(state.leave(&context, &dir, forced).await);
+            }
+            MembershipRequest::CheckLeave(answer) => {
+                let is_member = matches!(state, MembershipState::Member(_));
+                let _ = answer.send(leaving::refusal(&context).filter(|_| is_member));
             }
             MembershipRequest::Unlock(key, answer) => {
                 let _ = answer.send(state.unlock(&context, &dir, key));

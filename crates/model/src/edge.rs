@@ -85,28 +85,33 @@ impl Terms {
     }
 }
 
+/// A port, with the name of its container; without one it is a process's.
+pub type OwnPort = (HostPort, Option<String>);
+
 /// The ports of a node's processes and standalone containers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnPorts {
     /// Those that they have had before a service; `None` before the first look.
-    earlier: Option<BTreeSet<HostPort>>,
+    earlier: Option<BTreeSet<OwnPort>>,
     /// The earlier ones that they have now. They are not forwarded.
     pub kept: BTreeSet<HostPort>,
     /// Their other ports.
-    later: BTreeSet<HostPort>,
+    later: BTreeSet<OwnPort>,
 }
 
 impl OwnPorts {
-    /// Takes in the ports that are `bound` now. A server keeps its rank through a restart.
-    pub fn update(&mut self, bound: BTreeSet<HostPort>, of_services: &BTreeSet<HostPort>) {
+    /// Takes in the ports that are `bound` now. A server keeps its rank through a restart, and leaves it to no other.
+    pub fn update(&mut self, mut bound: BTreeSet<OwnPort>, of_services: &BTreeSet<HostPort>) {
         let earlier = self.earlier.get_or_insert_with(|| bound.clone());
-        earlier.retain(|it| of_services.contains(it));
-        earlier.extend(
-            bound
-                .difference(of_services)
-                .filter(|it| !self.later.contains(it)),
-        );
-        (self.kept, self.later) = bound.into_iter().partition(|it| earlier.contains(it));
+        earlier.retain(|it| of_services.contains(&it.0));
+        // One that stays bound has been renamed at most.
+        let is_free = |it: &&OwnPort| {
+            self.kept.contains(&it.0) || !of_services.contains(&it.0) && !self.later.contains(it)
+        };
+        earlier.extend(bound.iter().filter(is_free).cloned());
+        self.kept = bound.intersection(earlier).map(|it| it.0).collect();
+        bound.retain(|it| !self.kept.contains(&it.0));
+        self.later = bound;
     }
 }
 
@@ -155,4 +160,23 @@ pub fn port_names<'a, I: IntoIterator<Item = &'a HostPort>>(ports: I) -> Vec<Str
         .into_iter()
         .map(|(port, protocol)| format!("{port}/{protocol}"))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_server_gets_its_port_back_from_a_service() {
+        let port = (8081_i64.try_into().unwrap(), Protocol::Tcp);
+        let (mut own, of_services) = (OwnPorts::default(), [port].into());
+        own.update([(port, None)].into(), &BTreeSet::new());
+        for (server, is_kept) in [(None, true), (Some("other"), false), (None, true)] {
+            own.update(BTreeSet::new(), &of_services);
+            own.update([(port, server.map(str::to_owned))].into(), &of_services);
+            assert_eq!(own.kept.contains(&port), is_kept, "{server:?}");
+        }
+        own.update([(port, Some("renamed".to_owned()))].into(), &of_services);
+        assert!(own.kept.contains(&port));
+    }
 }

@@ -38,6 +38,8 @@ pub struct Parts {
     pub cluster: watch::Receiver<Option<swim::Cluster>>,
     /// Has the daemon end.
     pub end: Arc<Notify>,
+    /// Whether the node is about to leave its cluster, and gives its floating addresses away.
+    pub is_leaving: watch::Sender<bool>,
     /// DNS lookups from a task's view.
     pub names: dns::server::Lookup,
     /// The manager on this node, while it has one.

@@ -97,6 +97,13 @@ pub(crate) async fn remove(
     {
         return Err(Refusal::Busy(format!("{loss}, or use --force")));
     }
+    if resource == Resource::Node
+        && let Some(loss) = node::vacate(agent, &manager, name, Removal::Down)
+            .await
+            .pop()
+    {
+        return Err(Refusal::Busy(format!("{loss}, or use --force")));
+    }
     let removing = manager.command(|draft| match resource {
         Resource::Node => take::<control::Node>(draft, name, |draft, id| {
             command::remove_node(draft, id, Removal::Down)

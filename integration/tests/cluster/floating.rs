@@ -1,5 +1,6 @@
 //! Floating addresses: moves, drains, partitions and losses under established connections.
 
+mod departures;
 mod links;
 mod paths;
 

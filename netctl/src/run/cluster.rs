@@ -152,7 +152,7 @@ async fn restore(client: &Client, file: &Path, place: NodePlace) -> Result<Vec<S
 
 async fn leave(client: &Client, force: bool) -> Result<Vec<String>, Failure> {
     if force {
-        client.force_leave_cluster().await?;
+        print::warn(&client.force_leave_cluster().await?.warnings);
     } else {
         client.leave_cluster().await?;
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api::cluster::{Availability, Task};
-use api::{Client, ClientError, NodeApi as _, NodeWork, Volume};
+use api::{AddressMode, Client, ClientError, NodeApi as _, NodeWork, Volume};
 use tokio::time::sleep;
 
 use super::line::Line;
@@ -147,6 +147,7 @@ async fn look(
                     .filter(|it| it.starts_with(&format!("{}: it does not answer", node.name)));
                 rest.idle
                     .extend(own.map(|note| format!("address {}: {note}", it.address)));
+                rest.move_address(client, &node.name, &it).await;
             }
             let used = work.volumes.iter().filter(|it| {
                 it.ownership
@@ -176,6 +177,26 @@ async fn look(
 }
 
 impl Rest {
+    /// A holder that has lost only its managers does not hear of its drain.
+    async fn move_address(&mut self, client: &Client, node: &str, it: &api::FloatingAddress) {
+        if it.holders.iter().all(|it| it != node) {
+            if it.is_settling || it.faults.iter().any(|it| it.contains(" take ")) {
+                self.add_address(node, it);
+            }
+            return;
+        }
+        let moved = match it.standbys.first().filter(|_| it.mode == AddressMode::One) {
+            Some(heir) => client
+                .move_address(&it.address.to_string(), heir)
+                .await
+                .map(drop)
+                .map_err(|it| it.to_string()),
+            None => Err("the node reaches no manager".to_owned()),
+        };
+        let stays = |reason| format!("address {} stays on {node}: {reason}", it.address);
+        self.stuck.extend(moved.err().map(stays));
+    }
+
     /// A cloud routes an address to the node until the hook of its next holder has succeeded.
     fn add_address(&mut self, node: &str, it: &api::FloatingAddress) {
         let is_here = it.holders.iter().any(|it| it == node);

@@ -21,7 +21,7 @@ use node::agent::DesiredState;
 use node::agent::{DrainRequest, Live};
 use server::{Handle, Parts};
 
-use crate::config::{Config, Source};
+use crate::config::Config;
 use crate::shutdown;
 use crate::sockets::Sockets;
 use crate::topology_file::Watch;
@@ -53,10 +53,8 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     };
     let (live, questions, drains) = Live::new(BACKLOG);
     inputs.drains = drains;
-    let managed = match &config.source {
-        Source::Managers(managed) => Some((config.membership(), managed.clone())),
-        Source::File | Source::Others(_) => None,
-    };
+    let managed = config.source.managed();
+    let managed = managed.map(|it| (config.membership(), it.clone()));
     ShortGrace::recover();
     let others = membership::OtherNodes::default();
     let (images, containers) = open_stores(&config, &others)?;
@@ -77,8 +75,9 @@ pub(crate) async fn run(config: Config) -> Result<()> {
             agent.states(),
         )
     });
+    let is_leaving = watch::Sender::new(false);
     if let Some(place) = &place {
-        agent.hold_addresses();
+        agent.hold_addresses(is_leaving.subscribe());
         agent.rejoin(place.desired_state.clone()).await;
     }
     agent.reload().await;
@@ -101,6 +100,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         live,
         cluster: agent.cluster(),
         end: Arc::clone(&inputs.end),
+        is_leaving,
         names: agent.names(),
         manager,
         membership: membership.clone(),

@@ -62,7 +62,7 @@ pub(super) struct Wanted {
 /// Runs until the agent ends. Addresses then stay until their leases end, so that a restart keeps them.
 pub(super) async fn run(
     (instance, hook): (String, Option<PathBuf>),
-    mut wanted: watch::Receiver<Wanted>,
+    (mut wanted, is_leaving): (watch::Receiver<Wanted>, watch::Receiver<bool>),
     mut cluster: watch::Receiver<Option<Cluster>>,
     view: watch::Receiver<Arc<DataplaneView>>,
     eligible: watch::Sender<Eligible>,
@@ -87,10 +87,14 @@ pub(super) async fn run(
     };
     tokio::spawn(replies::run(holder.holders.subscribe(), view.clone()));
     loop {
-        let (now, gossip) = (
+        let (mut now, gossip) = (
             wanted.borrow_and_update().clone(),
             cluster.borrow_and_update().clone(),
         );
+        for spec in now.addresses.values_mut().filter(|_| *is_leaving.borrow()) {
+            spec.exclusion
+                .get_or_insert_with(|| Floating::DRAINED.to_owned());
+        }
         let mut snapshots = gossip.as_ref().map(Cluster::snapshots);
         let snapshot = snapshots.as_mut().map(|it| it.borrow_and_update().clone());
         let topology = view.borrow().topology.clone();

@@ -1,6 +1,7 @@
 //! Floating addresses: managers keep the list, and gossip tells who holds them.
 
 mod claims;
+pub(super) mod departure;
 pub(crate) mod interfaces;
 pub(super) mod restore;
 
@@ -15,8 +16,8 @@ use gossip::floating::{MOVE_LEAD, Stance};
 use model::edge::{ForwardedPorts, port_names};
 use model::spec::ServiceSpec;
 use model::steering::Prefer;
-use model::{Algorithm, PublishMode, ServiceName};
-use tokio::task::{JoinSet, spawn_blocking};
+use model::{Algorithm, PublishMode};
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use self::claims::Claims;
@@ -24,8 +25,6 @@ use crate::refusal::Refusal;
 use crate::{Handle, ThisNode};
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time for which the removal of a node waits for the moves of its addresses.
-const VACATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refusal> {
     let state = agent.manager()?.latest().await?;
@@ -102,82 +101,6 @@ pub(crate) fn container_warning(agent: &Handle, spec: &api::ContainerSpec) -> Op
     Some(format!(
         "address {address} reaches this container only while it is on this node, which a drain or a restart of netd may end, and on no port that it forwards to a service: use a service, or an address with a --constraint"
     ))
-}
-
-/// Refuses the leave of a node that the rest of its cluster needs for an address.
-pub(super) fn check_leave(agent: &Handle) -> Result<(), Refusal> {
-    let own = agent.state.borrow().node.to_string();
-    let loss = losses_without(agent, &own).pop();
-    loss.map_or(Ok(()), |it| {
-        Err(Refusal::Busy(format!("{it}, or use --force")))
-    })
-}
-
-/// The addresses and forwarded services that depend on one node. Needs no manager.
-pub(super) fn losses_without(agent: &Handle, node: &str) -> Vec<String> {
-    let topology = agent.state.borrow().topology.clone();
-    let runs_elsewhere = |name: &str| {
-        let topology = topology.as_ref()?;
-        let service = topology.services.get(&name.parse::<ServiceName>().ok()?)?;
-        let mut endpoints = service
-            .endpoints
-            .iter()
-            .filter_map(|it| topology.endpoints.get(&it.endpoint));
-        Some(endpoints.any(|it| it.task.node.as_str() != node))
-    };
-    let mut losses = Vec::new();
-    for (address, spec) in agent.containers.assigned().get().edge().addresses {
-        let claims = Claims::of(agent, address);
-        let unconnected = claims.report().unconnected;
-        for (name, places) in &spec.places {
-            if places
-                .iter()
-                .flatten()
-                .filter(|it| !unconnected.contains(*it))
-                .eq([node])
-                && runs_elsewhere(name) == Some(true)
-            {
-                losses.push(format!(
-                    "address {address} loses {name}, whose constraints exclude all its other nodes: change those"
-                ));
-            }
-        }
-        if claims.holder_names() == [node]
-            && claims.alive.len() > 1
-            && claims.alive.iter().all(|it| it.1.stance != Stance::Standby)
-        {
-            losses.push(format!(
-                "no other node can hold address {address}: make one eligible"
-            ));
-        }
-        let may_hold = claims.lost_holders().any(|it| it == node)
-            || claims.stranger().is_some() && claims.alive.iter().all(|it| it.0 != node);
-        if may_hold && claims.holders().next().is_none() {
-            losses.push(format!("{node} may still answer for address {address}, with its present ports and restrictions: power it off or run `netd cleanup` there, so that another node takes that"));
-        }
-    }
-    losses
-}
-
-/// Moves the addresses of a live node to standbys, which would notice its removal only after seconds. Returns the failures.
-pub(super) async fn vacate(agent: &ThisNode, node: &str) -> Vec<String> {
-    let addresses = agent.containers.assigned().get().edge().addresses;
-    let moves = addresses.into_iter().filter_map(|(address, spec)| {
-        let claims = Claims::of(agent, address);
-        let mut standbys = claims
-            .alive
-            .iter()
-            .filter(|it| it.1.stance == Stance::Standby);
-        let (agent, heir) = (agent.clone(), standbys.next()?.0.clone());
-        (!spec.is_on_all && claims.holder_names() == [node]).then_some(async move {
-            match timeout(VACATE_TIMEOUT, move_to(&agent, &address.to_string(), &heir)).await {
-                Ok(moved) => moved.err().map(|it| it.to_string()),
-                Err(_) => Some(format!("address {address} has not reached {heir} yet")),
-            }
-        })
-    });
-    let failures = JoinSet::from_iter(moves).join_all().await;
-    failures.into_iter().flatten().collect()
 }
 
 /// The machines that answer for addresses in place of a live node, as a removed holder may. No command reaches those.

@@ -14,6 +14,7 @@ use model::subnet::NetworkError;
 use model::{Id, Port};
 use raft::Manager;
 
+use super::address::departure::{Leaving, own_losses};
 use super::spec::Same as _;
 use super::{reference, state_file, timestamp};
 use crate::Handle;
@@ -170,12 +171,24 @@ pub(crate) async fn rotate_unlock_key(agent: &ThisNode) -> Result<UnlockKey, Ref
 }
 
 pub(crate) async fn leave(agent: &Handle) -> Result<Reference, Refusal> {
-    super::address::check_leave(agent)?;
+    let refuse = |mut losses: Vec<String>| {
+        losses.pop().map_or(Ok(()), |it| {
+            Err(Refusal::Busy(format!("{it}, or use --force")))
+        })
+    };
+    refuse(own_losses(agent))?;
+    membership(agent)?.check_leave().await?;
+    let (_leaving, stuck) = Leaving::begin(agent).await;
+    refuse(stuck)?;
     Ok(reference(membership(agent)?.leave(false).await?))
 }
 
-pub(crate) async fn force_leave(agent: &Handle) -> Result<Reference, Refusal> {
-    Ok(reference(membership(agent)?.leave(true).await?))
+pub(crate) async fn force_leave(agent: &Handle) -> Result<Accepted, Refusal> {
+    let losses = own_losses(agent);
+    let (_leaving, stuck) = Leaving::begin(agent).await;
+    let id = membership(agent)?.leave(true).await?.to_string();
+    let warnings = [losses, stuck].concat();
+    Ok(Accepted { id, warnings })
 }
 
 pub(crate) async fn update(

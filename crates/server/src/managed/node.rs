@@ -9,6 +9,7 @@ use model::spec::Role;
 use raft::Manager;
 use tokio::time::sleep;
 
+use super::address::departure;
 use super::spec::{self, Same as _};
 use super::volume::upgrade::Unprotected;
 use super::{take, timestamp};
@@ -139,16 +140,34 @@ pub(crate) async fn force_remove(agent: &ThisNode, name: &str) -> Result<api::Ac
     let manager = agent.manager()?;
     let state = manager.state();
     let mut warnings = removal_warnings(agent, &state, name);
+    warnings.extend(vacate(agent, &manager, name, Removal::Forced).await);
     let remove = |draft: &mut _, id| command::remove_node(draft, id, Removal::Forced);
-    if let Ok(node) = state.find::<control::Node>(name)
-        && node.is_present()
-        && remove(&mut control::Draft::new(&state, manager.now(), 0), node.id).is_ok()
-    {
-        warnings.extend(super::address::vacate(agent, &node.description.hostname).await);
-    }
     let removing = manager.command(|draft| take::<control::Node>(draft, name, remove));
     let id = removing.await?.to_string();
     Ok(api::Accepted { id, warnings })
+}
+
+/// Moves a node's addresses away if its removal will pass. Returns the failures.
+pub(super) async fn vacate(
+    agent: &ThisNode,
+    manager: &Manager,
+    name: &str,
+    removal: Removal,
+) -> Vec<String> {
+    let state = manager.state();
+    let Ok(node) = state.find::<control::Node>(name) else {
+        return Vec::new();
+    };
+    let name = &node.description.hostname;
+    // A node that has joined again has two records.
+    let has_successor = state
+        .all::<control::Node>()
+        .any(|it| it.id != node.id && it.is_present() && it.description.hostname == *name);
+    let mut draft = control::Draft::new(&state, manager.now(), 0);
+    if has_successor || command::remove_node(&mut draft, node.id, removal).is_err() {
+        return Vec::new();
+    }
+    departure::vacate(agent, name).await
 }
 
 pub(super) fn removal_warnings(
@@ -157,7 +176,7 @@ pub(super) fn removal_warnings(
     name: &str,
 ) -> Vec<String> {
     let node = state.find::<control::Node>(name);
-    node.map(|it| super::address::losses_without(agent, &it.description.hostname))
+    node.map(|it| departure::losses_without(agent, &it.description.hostname))
         .unwrap_or_default()
 }
 

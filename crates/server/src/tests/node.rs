@@ -152,6 +152,7 @@ impl Node {
             live,
             cluster: watch::channel(None).1,
             end: Arc::default(),
+            is_leaving: watch::Sender::default(),
             names: Names::start("n1".parse().unwrap(), "test", Vec::new(), None).lookup(),
             manager,
             membership: None,

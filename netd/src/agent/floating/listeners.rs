@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use model::edge::{Eligible, HostPort};
+use model::edge::{Eligible, HostPort, OwnPort};
 use model::{Protocol, PublishMode};
 use tokio::time::Instant;
 use topology::Topology;
@@ -18,7 +18,7 @@ pub(super) struct Listeners {
     /// The source of the next two fields: an idle node does not visit its services again.
     topology: Weak<Topology>,
     of_services: BTreeSet<HostPort>,
-    of_containers: BTreeSet<HostPort>,
+    of_containers: BTreeSet<OwnPort>,
 }
 
 impl Listeners {
@@ -41,7 +41,8 @@ impl Listeners {
                 .find(|it| it.number() == number)?;
             Some((i64::from(port).try_into().ok()?, protocol))
         });
-        let own = BTreeSet::from_iter(bound.chain(self.of_containers.iter().copied()));
+        let processes = bound.map(|it| (it, None));
+        let own = BTreeSet::from_iter(processes.chain(self.of_containers.iter().cloned()));
         eligible.own_ports.update(own, &self.of_services);
     }
 
@@ -50,18 +51,23 @@ impl Listeners {
             return;
         }
         self.topology = Arc::downgrade(topology);
-        let all = topology.services.values().flat_map(|it| &it.published);
-        let (services, containers): (Vec<_>, Vec<_>) = all
-            .filter(|it| {
+        (self.of_services, self.of_containers) = Default::default();
+        for (name, service) in &topology.services {
+            let public = service.published.iter().filter(|it| {
                 it.scope.mode == PublishMode::Host
                     && (it.scope.addresses.is_empty()
                         || it.scope.addresses.iter().any(|it| it.is_unspecified()))
-            })
-            .partition(|it| it.scope.nodes.is_empty());
-        [self.of_services, self.of_containers] = [services, containers].map(|all| {
-            all.iter()
-                .map(|it| (it.mapping.port, it.mapping.protocol))
-                .collect()
-        });
+            });
+            for it in public {
+                let port = (it.mapping.port, it.mapping.protocol);
+                if it.scope.nodes.is_empty() {
+                    self.of_services.insert(port);
+                } else {
+                    // Without the ID, which a container that is created again does not keep.
+                    let name = name.as_str().rsplit_once('.').map(|it| it.0.to_owned());
+                    self.of_containers.insert((port, name));
+                }
+            }
+        }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ipnetwork::IpNetwork;
 use model::edge::Edge;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::NodeAgent;
@@ -13,14 +14,14 @@ use crate::agent::saved::now_ms;
 
 impl NodeAgent {
     /// Starts the task that holds floating addresses. It ends with the agent.
-    pub(in crate::agent) fn hold_addresses(&self) {
+    pub(in crate::agent) fn hold_addresses(&self, is_leaving: watch::Receiver<bool>) {
         let settings = (
             self.config.instance.clone(),
             self.config.address_hook.clone(),
         );
         tokio::spawn(floating::run(
             settings,
-            self.floating.subscribe(),
+            (self.floating.subscribe(), is_leaving),
             self.cluster(),
             self.views(),
             self.reported_eligible.clone(),

@@ -12,8 +12,8 @@ use model::edge::Floating;
 use swim::Presence;
 use tokio::time::{Instant, sleep};
 
+use crate::Handle;
 use crate::refusal::Refusal;
-use crate::{Handle, ThisNode};
 
 /// Time for an address to get its holder.
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -104,7 +104,7 @@ impl Claims {
     }
 
     pub(super) async fn wait(
-        agent: &ThisNode,
+        agent: &Handle,
         address: IpAddr,
         is_done: impl Fn(&Self) -> bool,
     ) -> Self {
@@ -132,6 +132,23 @@ impl Claims {
             .filter(|it| it.1.is_holder())
             .map(|it| it.0.as_str())
             .collect()
+    }
+
+    /// A standby.
+    pub(super) fn heir(&self) -> Option<&str> {
+        let mut standbys = self
+            .alive
+            .iter()
+            .filter(|it| it.1.stance == Stance::Standby);
+        Some(&standbys.next()?.0)
+    }
+
+    /// Whether a node holds it, or may have its traffic from a cloud until the holder's hook succeeds.
+    pub(super) fn may_lead_to(&self, node: &str) -> bool {
+        let has_failed = self.faults(true).iter().any(|it| it.contains(" take "));
+        let offer = self.offers.get(node).or(self.other_offers.get(node));
+        self.holder_names().contains(&node)
+            || offer.is_some_and(|it| it.has_hook) && (self.awaits_hook() || has_failed)
     }
 
     pub(super) fn report(&self) -> AddressReport {
