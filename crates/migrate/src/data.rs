@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use model::spec::{clean_path, holds_data};
 use serde_json::Value;
 
 use crate::journal::{Group, Member, Phase, VolumeCopy};
@@ -29,8 +30,6 @@ const OF_SYSTEM: [&str; 14] = [
     "/etc/localtime",
     "/etc/timezone",
 ];
-/// Unnamed volumes below these end with their task in netd.
-const SCRATCH: [&str; 4] = ["/tmp", "/run", "/var/cache", "/var/log"];
 
 #[derive(Debug, Default)]
 pub(crate) struct Located {
@@ -38,6 +37,8 @@ pub(crate) struct Located {
     pub(crate) stops_first: bool,
     pub(crate) notes: BTreeSet<String>,
     pub(crate) blockers: BTreeSet<String>,
+    /// The paths at which its replicas have unnamed volumes with files. These do not move.
+    pub(crate) left: BTreeSet<String>,
 }
 
 fn is_below(path: &str, roots: &[&str]) -> bool {
@@ -242,15 +243,17 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
     let has_replicas = spec::replicas(spec).is_some_and(|it| it > 1);
     for (machine, task) in &tasks {
         for mount in task.volumes() {
-            let path = &mount.destination;
+            let path = &clean_path(&mount.destination);
             let is_named = spec::named_volumes(spec).any(|it| spec::is_at(it, path));
-            if is_named || !has_replicas && !is_below(path, &SCRATCH) {
+            if is_named || !has_replicas && holds_data(path) {
                 found.add(
                     survey,
                     &machine.node.name,
                     &mount.name,
                     (!is_named).then(|| path.clone()),
                 );
+            } else if holds_data(path) && survey.has_files(&machine.node.name, &mount.name) {
+                found.left.insert(path.clone());
             } else {
                 found.notes.insert(format!("{path} starts empty, as with each new task of the swarm; its files stay in dockerd"));
             }

@@ -18,6 +18,7 @@ use crate::engine::Call;
 use crate::error::{Error, Result, found};
 use crate::holders::hold_volume;
 use crate::objects::{Container, Volume, items, text};
+use crate::spec::MOVED;
 use crate::step::{Request, Step};
 
 /// Held while files move: the step of a killed client may still run when the next client repeats it.
@@ -84,6 +85,10 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         Step::ProxiedPorts(it) => {
             let ports = move |proc: &Path| containers::proxied_ports(proc, &it);
             json!(blocking("/proc".into(), ports).await?)
+        }
+        Step::CoveredMounts(it) => {
+            let points = move |proc: &Path| containers::covered_mounts(proc, &it);
+            json!(blocking("/proc".into(), points).await?)
         }
         Step::Listeners => json!(containers::listeners(&node).await?),
         Step::KeepLogs(all) => json!(containers::keep_logs(&node, all).await?),
@@ -208,10 +213,15 @@ impl Daemons<'_> {
             return Ok(self.netd.volume(&to).await.map(drop)?);
         };
         let is_device = !source.options.is_empty();
+        let mut labels = source.labels;
+        // It is an unnamed one.
+        if from != to {
+            labels.insert(MOVED.to_owned(), true.to_string());
+        }
         let spec = VolumeSpec {
             name: Some(to),
             options: source.options,
-            labels: source.labels,
+            labels,
         };
         let target = PathBuf::from(self.netd.create_volume(&spec).await?.mountpoint);
         if is_device {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use model::spec::clean_path;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
@@ -85,7 +86,15 @@ impl Container {
     }
 
     pub(crate) fn volumes(&self) -> impl Iterator<Item = &MountPoint> {
-        self.mounts.iter().filter(|it| !it.name.is_empty())
+        self.visible_mounts().filter(|it| !it.name.is_empty())
+    }
+
+    /// dockerd gives a relative `VOLUME` a volume even if the container states a mount for its place, and covers it.
+    pub(crate) fn visible_mounts(&self) -> impl Iterator<Item = &MountPoint> {
+        self.mounts.iter().filter(|mount| {
+            let path = clean_path(&mount.destination);
+            mount.destination == path || self.mounts.iter().all(|it| it.destination != path)
+        })
     }
 }
 

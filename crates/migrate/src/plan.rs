@@ -426,6 +426,12 @@ impl Migration {
             {
                 remarks.object(&self.options, "binding", format!("its port {} answers only on {}, and would on all addresses in netd: give it the label netd.ports.from", port["PublicPort"], text(&port["IP"])));
             }
+            if task.mounts.len() > 1 {
+                let step = Step::CoveredMounts(task.clone().into());
+                for point in self.on::<Vec<String>>(&machine.node, step).await? {
+                    remarks.object(&self.options, "covered", format!("by a link in its image, another mount covers the one at {point}, and netd may show other files there: save the files, and mount one volume at that path"));
+                }
+            }
             if items(&task.ports).iter().any(|it| it["IP"] == "::") {
                 let step = Step::ProxiedPorts(task.clone().into());
                 for port in self.on::<Vec<u64>>(&machine.node, step).await? {

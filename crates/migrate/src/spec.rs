@@ -3,10 +3,9 @@
 mod fingerprint;
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 pub(crate) use model::spec::MOVED_LABEL as MOVED;
-use model::spec::STACK_LABEL;
+use model::spec::{STACK_LABEL, clean_path};
 use serde_json::{Value, json};
 
 pub(crate) use self::fingerprint::{fingerprint, origin};
@@ -44,7 +43,7 @@ pub(crate) fn named_volumes(spec: &Value) -> impl Iterator<Item = &Value> {
 }
 
 pub(crate) fn is_at(mount: &Value, path: &str) -> bool {
-    Path::new(text(&mount["Target"])) == Path::new(path)
+    clean_path(text(&mount["Target"])) == clean_path(path)
 }
 
 /// Those that the operator has stated.

@@ -63,6 +63,8 @@ pub(crate) enum Step {
     Missing(Vec<String>),
     /// Returns the ports of a container that IPv6 clients reach only by dockerd's proxy.
     ProxiedPorts(Box<Container>),
+    /// Returns the places at which one mount of a container covers another.
+    CoveredMounts(Box<Container>),
     /// Returns a [`Listener`] for each running container of both daemons.
     Listeners,
     /// Keeps the logs of containers beyond their removal; returns their directory, if they have any.

@@ -38,7 +38,7 @@ pub use takeover::{BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, MOVED_LABEL, S
 pub use task::{
     DataFile, Health, NetworkUse, Process, Resources, RestartCondition, RestartSpec, TaskSpec,
 };
-pub use unnamed::unnamed_volume;
+pub use unnamed::{clean_path, holds_data, unnamed_volume};
 pub use update::{FailureAction, UpdateOrder, UpdateSpec};
 
 /// The label with the name of an object's stack.

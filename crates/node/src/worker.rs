@@ -45,7 +45,6 @@ pub use files::open_owned;
 pub use files::volumes;
 pub use part::{full_name, part};
 use steps::TaskSteps;
-pub use unnamed::holds_data;
 
 /// Statuses that may wait for the worker.
 const BACKLOG: usize = 64;

@@ -78,3 +78,13 @@ fn ports_switch_without_a_failed_request_and_obstacles_change_nothing() -> Resul
     image::write("web:1", &lab.file("web.tar"))?;
     run_in_lab(lab, "migrate")
 }
+
+#[test]
+fn unnamed_volumes_show_the_same_files_after_a_move_or_block_it() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let lab = Lab::with_swarm(Spec::new(&Spec::unique_name("mounts"), 1))?;
+    image::write("web:1", &lab.file("web.tar"))?;
+    run_in_lab(lab, "migrate-mounts")
+}

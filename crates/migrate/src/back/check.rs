@@ -458,6 +458,7 @@ impl Migration {
         self.check_room(Side::Swarm(survey.manager()), survey, &group, remarks)
             .await?;
         remarks.blockers.extend(foreign_users(&group, survey));
+        self.check_replicas(&group, remarks).await?;
         let all = self.netd.cluster_volumes().await?;
         for machine in survey.reachable() {
             let node = &machine.node.name;

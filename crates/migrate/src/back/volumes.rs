@@ -8,6 +8,7 @@ use crate::data::{binds, has_volumes_by_slot, locate, names};
 use crate::error::{Error, Result};
 use crate::journal::{Group, Member, Phase, VolumeCopy};
 use crate::objects::{Object, list};
+use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
 use crate::survey::Survey;
@@ -109,6 +110,34 @@ impl Migration {
                 )));
             }
             group.stops_first |= !nodes.is_empty();
+        }
+        Ok(())
+    }
+
+    /// The unnamed volumes of replicas do not return.
+    pub(super) async fn check_replicas(&self, group: &Group, remarks: &mut Remarks) -> Result<()> {
+        let (all, tasks) = (self.netd.cluster_volumes().await?, self.netd.tasks().await?);
+        let left = all.iter().filter(|volume| {
+            volume.labels.contains_key(api::Volume::ANONYMOUS)
+                && volume.size_bytes != Some(0)
+                && group.volumes().iter().all(|it| it.name != volume.name)
+        });
+        for volume in left {
+            let mut own = tasks
+                .iter()
+                .filter(|it| group.services.contains_key(&it.service));
+            if let Some(task) =
+                own.find(|task| volume.used_by.iter().any(|it| it.contains(&task.id)))
+            {
+                remarks.object(
+                    &self.options,
+                    "replicas",
+                    format!(
+                        "{} has files in the unnamed volume {}, which stays in netd",
+                        task.name, volume.name
+                    ),
+                );
+            }
         }
         Ok(())
     }

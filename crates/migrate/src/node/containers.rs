@@ -1,11 +1,12 @@
-//! The things that dockerd's API does not show: the sockets of its containers and of their node, and the files of their logs.
+//! The things that dockerd's API does not show: the sockets of its containers and of their node, their mounts, and the files of their logs.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::{fs, io, iter};
 
 use model::FIRST_EPHEMERAL;
+use model::spec::{clean_path, holds_data};
 use serde_json::Value;
 
 use super::{Daemons, blocking};
@@ -172,6 +173,52 @@ pub(super) fn proxied_ports(proc: &Path, container: &Container) -> io::Result<Ve
     Ok(proxied.filter_map(|it| it["PublicPort"].as_u64()).collect())
 }
 
+/// dockerd orders mounts before it follows the image's symbolic links, so one may end up below another. netd would show that one.
+pub(super) fn covered_mounts(proc: &Path, container: &Container) -> io::Result<BTreeSet<String>> {
+    let table = find(&processes(proc)?, container).map(|it| read(it.join("mountinfo")));
+    let mounts = container.visible_mounts();
+    let kept = mounts.filter(|it| holds_data(&clean_path(&it.destination)));
+    let sources = Vec::from_iter(kept.map(|it| &*it.source));
+    Ok(covered(&table.unwrap_or_default(), &sources))
+}
+
+/// The points of the mounts of `sources` that are out of sight, by a table of `proc_pid_mountinfo(5)`.
+fn covered(table: &str, sources: &[&str]) -> BTreeSet<String> {
+    struct Entry<'a> {
+        id: &'a str,
+        parent: &'a str,
+        root: &'a str,
+        point: &'a str,
+    }
+    let all = Vec::from_iter(table.lines().filter_map(|line| {
+        let [id, parent, _, root, point, ..] = Vec::from_iter(line.split(' '))[..] else {
+            return None;
+        };
+        Some(Entry {
+            id,
+            parent,
+            root,
+            point,
+        })
+    }));
+    // A root is relative to its file system.
+    let is_stated = |entry: &&Entry<'_>| {
+        let end = || entry.root.rsplit('/').take(2);
+        let is_source = |it: &&str| it.ends_with(entry.root) || it.rsplit('/').take(2).eq(end());
+        entry.root != "/" && sources.iter().any(is_source)
+    };
+    let is_covered = |inner: &&Entry<'_>| {
+        let chain = iter::successors(Some(*inner), |it| {
+            all.iter().find(|above| above.id == it.parent)
+        });
+        let below = Vec::from_iter(chain.take(all.len()).map(|it| it.id));
+        all.iter()
+            .any(|it| Path::new(inner.point).starts_with(it.point) && !below.contains(&it.id))
+    };
+    let hidden = all.iter().filter(is_stated).filter(is_covered);
+    hidden.map(|it| it.point.to_owned()).collect()
+}
+
 /// Links the logs of containers into a directory of dockerd's that outlives them. Returns that, if they have any.
 pub(super) async fn keep_logs(
     node: &Daemons<'_>,
@@ -205,4 +252,26 @@ fn link_logs(from: &Path, to: &Path) -> io::Result<bool> {
         }
     }
     Ok(to.exists())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mount_is_covered_by_one_at_or_above_its_point_on_which_it_does_not_stand() {
+        let table = "\
+            1 0 0:1 / / rw\n\
+            2 1 8:1 /volumes/a/_data /same rw\n\
+            3 2 8:1 /volumes/b/_data /same rw\n\
+            4 1 8:1 /srv/inner /data/inner rw\n\
+            5 1 8:1 /volumes/c/_data /data rw\n\
+            6 5 8:1 /volumes/d/_data /data/nested rw\n";
+        let volumes = ["a", "b", "c", "d"].map(|it| format!("/docker/volumes/{it}/_data"));
+        let sources = Vec::from_iter(volumes.iter().map(String::as_str).chain(["/srv/inner"]));
+        assert_eq!(
+            Vec::from_iter(covered(table, &sources)),
+            ["/data/inner", "/same"]
+        );
+    }
 }

@@ -58,6 +58,9 @@ pub(super) fn examine(
             blockers: found.blockers,
         },
     };
+    for path in found.left {
+        check.remarks.object(options, "replicas", format!("its replicas have files in unnamed volumes at {path}, which end with their tasks: save those that you need"));
+    }
     check.tasks();
     check.placement();
     check.nodes();

@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use model::Id;
-use model::spec::is_volume_name;
+use model::spec::{holds_data, is_volume_name};
 use runtime::{Hold, Running, Staging, ThawGuard, VolumeError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
@@ -413,8 +413,7 @@ impl Containers {
                 .mounted_in(self.0.tasks.running(*id).directory());
             let is_inside = |it: &runtime::MountedVolume| {
                 let outer = crate::worker::unnamed::outer(&mounted, it);
-                crate::worker::holds_data(&it.target)
-                    && outer.is_some_and(|it| it.name.as_deref() == Some(name))
+                holds_data(&it.target) && outer.is_some_and(|it| it.name.as_deref() == Some(name))
             };
             let mut own = mounted.iter().filter(|it| it.name.is_none());
             service.is_some_and(|service| {

@@ -9,7 +9,7 @@ use api::cluster::{Mount, MountKind};
 use control::ScopeLabel;
 use control::command::has_many_writers;
 use images::ProcessDefaults;
-use model::spec::{Process, Resources};
+use model::spec::{Process, Resources, holds_data};
 use runtime::{CopyState, Volume, VolumeError, VolumeSettings, Volumes};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -35,7 +35,7 @@ pub(super) fn name_anonymous(spec: &mut ContainerSpec, image: &ProcessDefaults, 
         .volumes
         .iter()
         .flat_map(|it| it.keys())
-        .filter(|it| worker::holds_data(it))
+        .filter(|it| holds_data(it))
     {
         if mounts
             .iter()

@@ -5,12 +5,12 @@
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
-use std::path::{Component, Path};
+use std::path::Path;
 use std::time::Duration;
 
 use control::{Assignment, Service, Task, Volume, keeps_unnamed, unnamed_volume};
 use model::Id;
-use model::spec::{Mount, Process, Source};
+use model::spec::{MOVED_LABEL, Mount, Process, Source, clean_path, holds_data};
 use runtime::{Executor, MountedVolume, Root, VolumeError, VolumeSettings, Volumes};
 
 /// Labels of a task's own volume: the task, and the service, slot and path.
@@ -21,19 +21,6 @@ const STATED: &str = "netd.stated";
 /// Tasks that fail within [`CRASH`] leave no more volumes than this for each place on a node.
 const KEPT: usize = 5;
 const CRASH: Duration = Duration::from_secs(60);
-/// Directories whose files no program expects to last. Spring Boot's images declare `/tmp`.
-const DISPOSABLE: [&str; 10] = [
-    "/dev",
-    "/proc",
-    "/run",
-    "/sys",
-    "/tmp",
-    "/var/cache",
-    "/var/lock",
-    "/var/log",
-    "/var/run",
-    "/var/tmp",
-];
 
 /// The volumes that no other task of its service has beside a task.
 pub(super) fn claimed(assignment: &Assignment, task: Id) -> Vec<String> {
@@ -79,12 +66,11 @@ pub(super) fn name(
     let Some(root) = root else {
         return paths;
     };
-    let absolute = |path: &str| format!("/{}", path.trim_matches('/'));
     let declared = root.defaults.volumes.iter_mut();
     let declared =
-        declared.flat_map(|all| all.extract_if(.., |path, _| holds_data(&absolute(path))));
+        declared.flat_map(|all| all.extract_if(.., |path, _| holds_data(&clean_path(path))));
     // Outer ones first.
-    let all = BTreeSet::from_iter(declared.map(|(path, _)| absolute(&path)).chain(earlier));
+    let all = BTreeSet::from_iter(declared.map(|(path, _)| clean_path(&path)).chain(earlier));
     for path in all {
         let path = path.as_str();
         let above = mounts
@@ -111,7 +97,13 @@ pub(super) fn name(
         if is_covered && outer.is_none() && is_passed && !is_here {
             continue;
         }
-        let is_apart = has_own && !(is_covered && outer.is_some_and(|it| !it.is_read_only));
+        // In the swarm it has covered the files of the outer one.
+        let is_from_swarm = volumes.find(&own).map_or(
+            is_here && service.spec.labels.contains_key(MOVED_LABEL),
+            |it| it.settings.labels.contains_key(MOVED_LABEL),
+        );
+        let is_apart = is_passed && is_from_swarm
+            || has_own && !(is_covered && outer.is_some_and(|it| !it.is_read_only));
         let mount = match outer {
             // The usual slip with databases: the user means the outer volume to have the data.
             Some(it) if !it.is_read_only && is_only_writer(it) && !is_apart => part_of(it, path),
@@ -156,10 +148,10 @@ fn name_one(mount: &mut Mount, service: &Service, task: &Task) -> Option<String>
     else {
         return None;
     };
-    if mount.is_read_only || !holds_data(&mount.target) || !options.is_empty() {
+    let path = clean_path(&mount.target);
+    if mount.is_read_only || !holds_data(&path) || !options.is_empty() {
         return None;
     }
-    let path = mount.target.trim_end_matches('/');
     labels.insert(api::Volume::ANONYMOUS.to_owned(), String::new());
     let holder = if keeps_unnamed(&service.spec) {
         service.volume_holder()
@@ -171,8 +163,8 @@ fn name_one(mount: &mut Mount, service: &Service, task: &Task) -> Option<String>
         );
         task.id
     };
-    *name = Some(unnamed_volume(service.spec.name.as_str(), holder, path));
-    Some(path.to_owned())
+    *name = Some(unnamed_volume(service.spec.name.as_str(), holder, &path));
+    Some(path)
 }
 
 /// The volumes that pass on to a task, which has volumes at `paths`, and that it lacks: its image declares others.
@@ -318,17 +310,6 @@ pub(super) fn rescue(
         }
     }
     Ok(())
-}
-
-/// Whether a volume at this path is kept. The runtime decides about odd paths, which an image may use to cover the runtime's own.
-#[must_use]
-pub fn holds_data(path: &str) -> bool {
-    let path = Path::new(path);
-    let mut parts = path.components();
-    parts.next() == Some(Component::RootDir)
-        && parts.clone().next().is_some()
-        && parts.all(|it| matches!(it, Component::Normal(_)))
-        && !DISPOSABLE.iter().any(|it| path.starts_with(it))
 }
 
 /// Mounts the directory of a volume that is at `path` anyway, so that it exists.

@@ -66,10 +66,7 @@ pub(super) fn mounts(
                     None => place,
                 };
                 // A user's mount has reached the place of the image's volume through a symbolic link.
-                let is_taken = all
-                    .iter()
-                    .any(|it: &Value| it["destination"].as_str() == target.to_str());
-                if is_taken
+                if is_taken(&all, &target)
                     && labels.contains_key(Mount::ANONYMOUS)
                     && !stored::exists(&source).unwrap_or(true)
                 {
@@ -117,6 +114,9 @@ pub(super) fn mounts(
             return Err(BadContainer::Covered(path.clone(), target));
         }
         let source = directory.join(format!("image-volume-{number}"));
+        if is_taken(&all, &target) && !source.exists() {
+            continue;
+        }
         create(
             &source,
             (&Mount::unnamed_volume(path), is_new),
@@ -125,6 +125,12 @@ pub(super) fn mounts(
         all.push(bind(&source, &target, &["rw", "rprivate"]));
     }
     Ok(all)
+}
+
+fn is_taken(mounts: &[Value], target: &Path) -> bool {
+    mounts
+        .iter()
+        .any(|it| it["destination"].as_str() == target.to_str())
 }
 
 /// Mounts a part of a volume at `point`. With a `pattern`, a missing directory is created, with its owner and permissions.

@@ -9,7 +9,7 @@ use control::{
     Node, Service, State, Task, TaskState, VOLUME_CHECKS_SINCE, Volume, is_outdated, meets,
     passes_on,
 };
-use model::spec::{Availability, Source};
+use model::spec::{Availability, Source, holds_data};
 use tokio::time::timeout;
 
 use super::{ANSWER_TIMEOUT, client};
@@ -123,5 +123,5 @@ async fn unnamed_path(agent: &ThisNode, task: &Task) -> Option<String> {
     let stated = mounts().filter(|it| matches!(it.source, Source::Volume { name: None, .. }));
     declared
         .chain(stated.map(|it| it.target.clone()))
-        .find(|it| node::worker::holds_data(it))
+        .find(|it| holds_data(it))
 }

@@ -1,0 +1,37 @@
+# `netctl migrate` with volumes that have no name, on one node.
+source "$(dirname "$0")/prelude.sh"
+export NETCTL_DOCKER_SOCKET="$PWD/swarm/{name}.sock"
+swarm() { on swarm/n1 "$@"; }
+migrate() { netctl migrate --drain 1s "$@" 2>&1; }
+start() { swarm service create -d --no-resolve-image --stop-signal KILL --name "$@" >/dev/null; }
+in_swarm() { swarm exec "$(swarm ps -q -l -f "name=$1")" "${@:2}"; }
+# image NAME VOLUME COMMAND
+image() {
+    swarm run --name "$1" --network none web:1 sh -c "$3"
+    swarm commit --change "VOLUME $2" --change 'CMD ["sleep", "999"]' "$1" "$1:1" >/dev/null
+    swarm rm "$1" >/dev/null
+}
+swarm load -q -i web.tar >/dev/null
+
+image linked /data 'mkdir -p /data; ln -s /data /link'
+start linked --mount src=below,dst=/link linked:1
+start many --replicas 2 --mount dst=/data web:1
+eventually in_swarm linked true
+eventually in_swarm many touch /data/file
+refuses 'another mount covers the one at /data*--ignore covered' migrate move linked --ignore unnamed
+refuses 'replicas have files in unnamed volumes at /data*--ignore replicas' migrate move many --ignore unnamed
+migrate move many --ignore replicas >&2
+netctl exec many.1 sh -c 'echo 1 >/data/file'
+refuses 'many.1* has files in the unnamed volume*--ignore replicas' migrate back many
+
+# The files of an unnamed volume stay in sight, not the older ones below it, also when a deploy no longer states its mount.
+image nested /app/../data/inner true
+swarm run --rm --network none -v outer:/data web:1 sh -c 'mkdir /data/inner; echo old >/data/inner/file'
+start nested --mount src=outer,dst=/data nested:1
+eventually in_swarm nested sh -c 'echo new >/data/inner/file'
+eventually migrate move nested --ignore unnamed
+prints new inside nested cat /data/inner/file
+task=$(running nested '{{.ID}}')
+netctl service update --mount-rm /data/inner nested >&2
+[[ $(running nested '{{.ID}}') != "$task" ]] || fail 'the task has not been replaced'
+prints new inside nested cat /data/inner/file
