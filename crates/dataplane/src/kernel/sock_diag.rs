@@ -6,7 +6,7 @@
 //! sockets are matched by cookie. `SOCK_DESTROY` then closes each socket: blocked calls return
 //! `ECONNABORTED`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr as Place};
 use std::os::fd::{AsFd, AsRawFd};
@@ -33,10 +33,14 @@ const ID: usize = 48;
 const MESSAGE: usize = 72;
 
 /// States of TCP, from include/net/tcp_states.h.
+const ESTABLISHED: u8 = 1;
 const SYN_SENT: u8 = 2;
 const SYN_RECV: u8 = 3;
+const FIN_WAIT1: u8 = 4;
+const FIN_WAIT2: u8 = 5;
 const TIME_WAIT: u8 = 6;
 const CLOSE: u8 = 7;
+const CLOSE_WAIT: u8 = 8;
 const LISTEN: u8 = 10;
 
 /// The sockets that a request is about.
@@ -83,7 +87,7 @@ pub(crate) fn close_udp_sockets(cookies: &BTreeSet<u64>) -> io::Result<usize> {
 pub(crate) struct Established {
     pub(crate) local: Place,
     pub(crate) remote: Place,
-    /// Whether a socket listens at the local end, or the ports show that one has.
+    /// Whether the other end has opened it.
     pub(crate) is_accepted: bool,
 }
 
@@ -92,11 +96,11 @@ pub(crate) struct Established {
 /// # Errors
 /// As [`close_tcp_sockets`].
 pub(crate) fn close_connections(is_meant: impl Fn(&Established) -> bool) -> io::Result<usize> {
-    let mut listeners = Listeners::new();
-    each_tcp_socket(|body| listeners.add(body))?;
+    let mut directions = Directions::new();
+    each_tcp_socket(|body| directions.add(body))?;
     close_matching(protocol::TCP, &[], |body| {
         read_ends(body).is_some_and(|(state, local, remote)| {
-            ![LISTEN, TIME_WAIT].contains(&state) && is_meant(&listeners.connection(local, remote))
+            ![LISTEN, TIME_WAIT].contains(&state) && is_meant(&directions.connection(local, remote))
         })
     })
 }
@@ -106,26 +110,29 @@ pub(crate) fn close_connections(is_meant: impl Fn(&Established) -> bool) -> io::
 /// # Errors
 /// The kernel rejects the request.
 pub(crate) fn connections() -> io::Result<Vec<(Established, TrafficCount)>> {
-    let (mut listeners, mut all) = (Listeners::new(), Vec::new());
+    let (mut directions, mut all) = (Directions::new(), Vec::new());
     each_tcp_socket(|body| {
-        listeners.add(body);
+        directions.add(body);
         let ends =
             read_ends(body).filter(|it| ![SYN_SENT, SYN_RECV, CLOSE, LISTEN].contains(&it.0));
         all.extend(ends.zip(read_count(body)));
     })?;
     let all = all.into_iter();
-    let all = all.map(|((_, local, remote), count)| (listeners.connection(local, remote), count));
+    let all = all.map(|((_, local, remote), count)| (directions.connection(local, remote), count));
     Ok(all.collect())
 }
 
-/// The addresses of listening sockets; `None` for a wildcard.
-struct Listeners {
+/// Tells accepted connections from a namespace's own, which no field does: by listeners, else by counters, else by ports.
+struct Directions {
+    /// The addresses of listening sockets; `None` for a wildcard.
     bound: BTreeSet<(Option<IpAddr>, u16)>,
+    /// The results of [`read_is_accepted`], by the local and the remote end.
+    counted: BTreeMap<(Place, Place), bool>,
     /// The lowest port that the namespace gives to its own connections.
     first_ephemeral: u16,
 }
 
-impl Listeners {
+impl Directions {
     fn new() -> Self {
         let range = super::sysctl::read("net/ipv4/ip_local_port_range")
             .ok()
@@ -133,21 +140,29 @@ impl Listeners {
         let first = range.and_then(|it| it.split_whitespace().next()?.parse().ok());
         Self {
             bound: BTreeSet::new(),
+            counted: BTreeMap::new(),
             first_ephemeral: first.unwrap_or(0),
         }
     }
 
     fn add(&mut self, body: &[u8]) {
-        if let Some((LISTEN, local, _)) = read_ends(body) {
-            let address = Some(local.ip()).filter(|it| !it.is_unspecified());
-            self.bound.insert((address, local.port()));
+        match read_ends(body) {
+            Some((LISTEN, local, _)) => {
+                let address = Some(local.ip()).filter(|it| !it.is_unspecified());
+                self.bound.insert((address, local.port()));
+            }
+            Some((_, local, remote)) => self
+                .counted
+                .extend(read_is_accepted(body).map(|it| ((local, remote), it))),
+            None => {}
         }
     }
 
     fn connection(&self, local: Place, remote: Place) -> Established {
         let has = |address| self.bound.contains(&(address, local.port()));
-        let has_listened =
-            local.port() < self.first_ephemeral && remote.port() >= abi::ReplyKey::FIRST_EPHEMERAL;
+        let has_listened = self.counted.get(&(local, remote)).copied().unwrap_or(
+            local.port() < self.first_ephemeral && remote.port() >= abi::ReplyKey::FIRST_EPHEMERAL,
+        );
         Established {
             local,
             remote,
@@ -325,6 +340,35 @@ fn read_count(body: &[u8]) -> Option<TrafficCount> {
     })
 }
 
+/// Whether a connection has been accepted, if its counters add up: `tcpi_bytes_acked` includes the SYN only on the side
+/// that has connected. A segment that the host has dropped counts as sent twice.
+fn read_is_accepted(body: &[u8]) -> Option<bool> {
+    let short = |bytes: &[u8], at: usize| {
+        Some(i128::from(u32::from_ne_bytes(
+            *bytes.get(at..)?.first_chunk()?,
+        )))
+    };
+    let info = find(body.get(MESSAGE..)?, INET_DIAG_INFO)?;
+    let long = |at: usize| {
+        Some(i128::from(u64::from_ne_bytes(
+            *info.get(at..)?.first_chunk()?,
+        )))
+    };
+    let (acked, sent, repeated) = (long(120)?, long(200)?, long(208)?);
+    let (queued, unsent) = (short(body, 60)?, short(info, 144)?);
+    let fin = match *body.get(1)? {
+        SYN_SENT => return Some(false),
+        ESTABLISHED | CLOSE_WAIT => 0,
+        FIN_WAIT1 | FIN_WAIT2 if unsent == 0 => 1,
+        _ => return None,
+    };
+    match acked + (queued - unsent) - (sent - repeated) - fin {
+        0 => Some(true),
+        1 => Some(false),
+        _ => None,
+    }
+}
+
 /// The cookie: the last two words of a socket's identity.
 fn read_cookie(body: &[u8]) -> Option<u64> {
     let bytes = body.get(4 + ID - 8..4 + ID)?;
@@ -361,16 +405,51 @@ mod tests {
 
     #[test]
     fn ports_show_the_direction_once_the_listener_is_closed() {
-        let listeners = Listeners {
+        let directions = Directions {
             bound: BTreeSet::new(),
+            counted: BTreeMap::new(),
             first_ephemeral: 32768,
         };
         let is_accepted = |local, remote| {
             let [local, remote] = [local, remote].map(|it| Place::from(([10, 0, 0, 2], it)));
-            listeners.connection(local, remote).is_accepted
+            directions.connection(local, remote).is_accepted
         };
         assert!(is_accepted(6100, 40000));
         assert!(!is_accepted(40000, 50000) && !is_accepted(665, 2049));
+    }
+
+    #[test]
+    fn counters_show_the_direction_whatever_the_ports_and_the_traffic() {
+        use std::io::Write as _;
+        use std::net::{Shutdown, TcpListener, TcpStream};
+
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let server = listener.accept().unwrap().0;
+        drop(listener);
+        let check = || {
+            let is_right = |all: Vec<(Established, TrafficCount)>| {
+                [(&client, false), (&server, true)]
+                    .iter()
+                    .all(|(socket, is_accepted)| {
+                        let ends = (socket.local_addr().unwrap(), socket.peer_addr().unwrap());
+                        let mut all = all.iter().map(|it| &it.0);
+                        all.any(|it| {
+                            (it.local, it.remote) == ends && it.is_accepted == *is_accepted
+                        })
+                    })
+            };
+            // A dump may miss a socket while others come and go.
+            assert!((0..20).any(|_| is_right(connections().unwrap())));
+        };
+        check();
+        // Until the window is closed, and the queue is full.
+        client.set_nonblocking(true).unwrap();
+        while (&client).write(&[0; 4096]).is_ok() {}
+        (&server).write_all(b"reply").unwrap();
+        check();
+        server.shutdown(Shutdown::Write).unwrap();
+        check();
     }
 
     #[test]

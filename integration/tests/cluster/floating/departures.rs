@@ -1,4 +1,4 @@
-//! Holders that are drained without a session, leave, or are removed.
+//! Holders that are drained without a session, leave, are removed, or lose netd.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -44,5 +44,30 @@ fn no_command_ends_before_the_address_of_a_departing_node_has_moved() -> Result<
         depart n3 netctl node rm --force n3"#
     );
     run_in(&lab, &script)?;
+    lab.down()
+}
+
+#[test]
+fn an_address_outlasts_the_end_of_netd_on_its_holder_and_then_on_the_next() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("inturn"), 3)
+    })?;
+    let [address, _] = lab.underlay().host(50);
+    let lease = format!(
+        r#"lease() {{ for it in ${{@:2}}; do ip -n ${{CLIENT%client}}$it address show to {address}; done | grep -E "valid_lft $1sec"; }}"#
+    );
+    let script = format!(
+        "netctl address create {address}; netctl address move {address} n2; soon lease '..?' n2"
+    );
+    run_in(&lab, &format!("{lease}; {script}"))?;
+    lab.kill("n2")?;
+    run_in(&lab, &format!("{lease}; soon lease '.*' n1 n3; sleep 0.5"))?;
+    lab.kill("n1")?;
+    lab.kill("n3")?;
+    run_in(&lab, &format!("{lease}; soon lease ... n1 n2 n3"))?;
     lab.down()
 }

@@ -17,7 +17,7 @@ use swim::{Presence, Snapshot};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-pub(super) use self::lease::LONG_LEASE;
+pub(super) use self::lease::{LONG_LEASE, SHORT_LEASE};
 use super::TICK;
 use super::hook::Hook;
 use super::links::Verdict;

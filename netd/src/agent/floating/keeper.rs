@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use super::address::LONG_LEASE;
+use super::address::{LONG_LEASE, SHORT_LEASE};
 
 /// Time after netd's end in which a standby takes over. A short lease has at least 6 s left.
 const TAKEOVER: Duration = Duration::from_secs(4);
@@ -29,6 +29,7 @@ const TAKEOVER: Duration = Duration::from_secs(4);
 const RETURN: Duration = Duration::from_secs(5);
 /// Interval of the releases of an address that no standby takes.
 const OFFER: Duration = Duration::from_secs(30);
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The other nodes that could take the addresses of this one.
@@ -153,7 +154,7 @@ pub(crate) fn run(instance: &str) -> Result<()> {
     runtime.context("start the runtime")?.block_on(async {
         sleep(TAKEOVER).await;
         let mut host = Host::open(instance)?;
-        orders.prolong(&mut host).await?;
+        orders.settle(&mut host).await?;
         orders.hand_over(&mut host).await
     })
 }
@@ -170,32 +171,42 @@ async fn resume(host: &mut Host, address: IpAddr, end: Instant) -> Result<bool> 
 }
 
 impl Orders {
-    /// Prolongs a short lease if netd has ended on all its standbys, too: each daemon has counted on another.
-    async fn prolong(&self, host: &mut Host) -> Result<()> {
+    /// Watches the short leases. One whose address a standby has taken ends now, or the keeper there would count on it.
+    /// One is prolonged if netd has ended on all its standbys, too: each daemon has counted on another.
+    async fn settle(&self, host: &mut Host) -> Result<()> {
         let alive = &self.standbys.alive;
-        let answers = self.ask(alive).await;
-        let is_left = |address: &IpAddr| {
-            let all = self
-                .standbys
-                .of_addresses
-                .get(address)
-                .into_iter()
-                .flatten();
-            let heirs = Vec::from_iter(all.filter(|it| alive.contains(*it)));
-            // Silence proves nothing: this node may be the one that is cut off.
-            !heirs.is_empty() && heirs.iter().all(|it| answers.get(*it) == Some(&false))
+        let heirs = |address: &IpAddr| {
+            let all = self.standbys.of_addresses.get(address).into_iter();
+            all.flatten().filter(|it| alive.contains(*it))
         };
-        host.observe().await?;
         let is_routed = self.is_routed;
-        let is_free = move |it| async move {
-            (is_routed || !matches!(owner(it).await, Ok(Some(_)))).then_some(it)
-        };
-        let free = JoinSet::from_iter(host.leased().into_iter().filter(is_left).map(is_free))
-            .join_all()
-            .await;
-        Ok(host
-            .prolong(&Vec::from_iter(free.into_iter().flatten()), LONG_LEASE)
-            .await?)
+        let probe =
+            move |it| async move { (it, !is_routed && matches!(owner(it).await, Ok(Some(_)))) };
+        let nodes = alive.iter().chain([&self.node]).cloned().collect();
+        let end = Instant::now() + Duration::from_secs(SHORT_LEASE.into());
+        let mut prolonged = Vec::new();
+        while Instant::now() < end {
+            let answers = self.ask(&nodes).await;
+            host.observe().await?;
+            let mut short = host.leased();
+            short.retain(|it| heirs(it).next().is_some() && !prolonged.contains(it));
+            if short.is_empty() || answers.get(&self.node) == Some(&true) {
+                break;
+            }
+            let probes = JoinSet::from_iter(short.into_iter().map(probe));
+            for (address, is_taken) in probes.join_all().await {
+                // Silence proves nothing: this node may be the one that is cut off.
+                let is_left = heirs(&address).all(|it| answers.get(it) == Some(&false));
+                if is_taken {
+                    host.release(address).await?;
+                } else if is_left {
+                    host.prolong(&[address], LONG_LEASE).await?;
+                    prolonged.push(address);
+                }
+            }
+            sleep(PROBE_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Releases each address when one of its standbys runs again. The data plane serves its clients until that has announced it.

@@ -100,7 +100,7 @@ pub enum StackRefusal {
     )]
     NeedsNetctl { service: String, what: String },
     /// Docker's client would hide these warnings.
-    #[error("{0}; to accept that, deploy again, or with netctl")]
+    #[error("{0}; to accept that, deploy again (once for each such service), or with netctl")]
     Unconfirmed(String),
 }
 

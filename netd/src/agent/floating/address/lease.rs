@@ -12,7 +12,7 @@ use crate::agent::floating::nodes::has_heir;
 use crate::agent::floating::round::Round;
 
 /// Lease in seconds while another node can take over: two nodes answer for that long after netd has died.
-const SHORT_LEASE: u32 = 10;
+pub(in crate::agent::floating) const SHORT_LEASE: u32 = 10;
 /// Lease in seconds otherwise: the address outlives an upgrade.
 pub(in crate::agent::floating) const LONG_LEASE: u32 = 600;
 /// Announcements in consecutive ticks, after a change and in each [`REMINDER`].
