@@ -1,6 +1,7 @@
 //! `back`: from netd to the swarm, with all that has been written meanwhile.
 
 mod check;
+mod settings;
 mod volumes;
 
 use std::path::PathBuf;

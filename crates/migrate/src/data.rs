@@ -12,6 +12,8 @@ use crate::spec;
 use crate::survey::{Machine, Survey};
 
 const HOSTNAME: &str = "{{.Node.Hostname}}";
+/// The label by which netd keeps volumes on no certain node.
+const SCOPE: &str = "netd.scope";
 const SLOT: &str = "{{.Task.Slot}}";
 /// Sources of binds that every node has, and that hold no data.
 const OF_SYSTEM: [&str; 14] = [
@@ -222,6 +224,24 @@ pub(crate) fn host_paths(spec: &Value, survey: &Survey) -> BTreeSet<String> {
         .collect()
 }
 
+/// netd follows a volume by itself only if one task has it by name, and for writing.
+fn has_loose_copy(spec: &Value, member: &Member, survey: &Survey) -> bool {
+    let has_replicas = spec::replicas(spec).is_some_and(|it| it > 1);
+    member.volumes.iter().any(|it| {
+        it.unnamed_at.is_some()
+            || survey.machine(&it.node).is_ok_and(|node| {
+                node.volume(&it.source)
+                    .is_some_and(|it| !it.options.is_empty() || it.labels.contains_key(SCOPE))
+            })
+    }) || spec::named_volumes(spec).any(|it| {
+        let source = text(&it["Source"]);
+        let runs = spec["Mode"]["ReplicatedJob"]["MaxConcurrent"].as_u64();
+        source.contains(".Node.")
+            || !it["VolumeOptions"]["Labels"][SCOPE].is_null()
+            || (has_replicas || runs > Some(1)) && !source.contains(".Task.Slot")
+    })
+}
+
 pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
     let (spec, tasks) = (&service.spec, Vec::from_iter(survey.tasks(&service.id)));
     let member = Member {
@@ -245,14 +265,15 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
         for mount in task.volumes() {
             let path = &clean_path(&mount.destination);
             let is_named = spec::named_volumes(spec).any(|it| spec::is_at(it, path));
-            if is_named || !has_replicas && holds_data(path) {
+            let is_data = holds_data(path) && spec["Labels"][SCOPE] != "node";
+            if is_named || !has_replicas && is_data {
                 found.add(
                     survey,
                     &machine.node.name,
                     &mount.name,
                     (!is_named).then(|| path.clone()),
                 );
-            } else if holds_data(path) && survey.has_files(&machine.node.name, &mount.name) {
+            } else if is_data && survey.has_files(&machine.node.name, &mount.name) {
                 found.left.insert(path.clone());
             } else {
                 found.notes.insert(format!("{path} starts empty, as with each new task of the swarm; its files stay in dockerd"));
@@ -276,19 +297,6 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
         .iter()
         .any(|it| it["PublishMode"] == "host");
     let member = &mut found.member;
-    // netd follows a volume by itself if one task has it by name, and for writing.
-    let has_loose_copy = member.volumes.iter().any(|it| {
-        it.unnamed_at.is_some()
-            || survey.machine(&it.node).is_ok_and(|node| {
-                node.volume(&it.source)
-                    .is_some_and(|it| !it.options.is_empty())
-            })
-    }) || spec::named_volumes(spec).any(|it| {
-        let source = text(&it["Source"]);
-        let runs = spec["Mode"]["ReplicatedJob"]["MaxConcurrent"].as_u64();
-        source.contains(".Node.")
-            || (has_replicas || runs > Some(1)) && !source.contains(".Task.Slot")
-    });
     // Another placement may leave no room for the next service.
     let needs_room = spec::reserves(service)
         && !tasks.is_empty()
@@ -297,7 +305,7 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
     if !spec::is_global(spec)
         && (is_on_host
             || has_host_ports
-            || has_loose_copy
+            || has_loose_copy(spec, member, survey)
             || needs_room
             || binds(spec).next().is_some())
     {

@@ -1,4 +1,4 @@
-# `netctl migrate` with volumes that have no name, on one node.
+# `netctl migrate` with unusual mounts and settings, on one node.
 source "$(dirname "$0")/prelude.sh"
 export NETCTL_DOCKER_SOCKET="$PWD/swarm/{name}.sock"
 swarm() { on swarm/n1 "$@"; }
@@ -35,3 +35,13 @@ task=$(running nested '{{.ID}}')
 netctl service update --mount-rm /data/inner nested >&2
 [[ $(running nested '{{.ID}}') != "$task" ]] || fail 'the task has not been replaced'
 prints new inside nested cat /data/inner/file
+
+# netd does not follow a cache, and the swarm has no size for /dev/shm.
+start cache --mount src=cache,dst=/data,volume-label=netd.scope=node web:1
+eventually in_swarm cache touch /data/file
+eventually migrate move cache
+prints '?node.hostname==n1?' service cache '{{.Spec.TaskTemplate.Placement.Constraints}}'
+netctl service update --shm-size 200m cache >&2
+refuses 'no setting for its ShmSize' migrate back cache
+netctl service rollback cache >&2
+migrate back cache >&2

@@ -102,6 +102,7 @@ impl Migration {
     /// A deploy may reach netd while the swarm's tasks start.
     pub(super) async fn check_unchanged(&self, group: &Group) -> Result<()> {
         let mut remarks = Remarks::default();
+        self.check_settings(group, &mut remarks).await?;
         for own in self.services(Side::Netd, group).await? {
             if group.services[own.name()]
                 .fingerprint
@@ -120,6 +121,7 @@ impl Migration {
         group: &Group,
         remarks: &mut Remarks,
     ) -> Result<()> {
+        self.check_settings(group, remarks).await?;
         let has_blocks = group.phase != Phase::Starting && !self.netd.blocks().await?.is_empty();
         let tasks = self.netd.tasks().await?;
         for (name, member) in &group.services {
