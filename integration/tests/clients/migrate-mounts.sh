@@ -13,8 +13,8 @@ image() {
 }
 swarm load -q -i web.tar >/dev/null
 
-image linked /data 'mkdir -p /data; ln -s /data /link'
-start linked --mount src=below,dst=/link linked:1
+image linked /data 'mkdir -p /data /srv; ln -s /data /srv/link'
+start linked --mount src=below,dst=/srv/link linked:1
 start many --replicas 2 --mount dst=/data web:1
 eventually in_swarm linked true
 eventually in_swarm many touch /data/file

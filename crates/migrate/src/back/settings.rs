@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use api::NodeApi as _;
-use api::cluster::{Container, ServiceSpec};
+use api::cluster::{Container, Publish, ServiceSpec};
+use model::Algorithm;
 use serde_json::{Value, json};
 
 use crate::error::Result;
@@ -19,10 +20,13 @@ const IN_DOCKER: &str = "Apparmor DnsOptions DnsSearch DnsServers Entrypoint Gat
 impl Migration {
     pub(super) async fn check_settings(&self, group: &Group, remarks: &mut Remarks) -> Result<()> {
         let all = self.netd.services().await?;
-        for it in all
-            .iter()
-            .filter(|it| group.services.contains_key(&it.name))
-        {
+        let has_moved = |name: &str| {
+            group
+                .services
+                .get(name)
+                .is_some_and(|it| it.fingerprint.is_some())
+        };
+        for it in all.iter().filter(|it| has_moved(&it.name)) {
             let (name, own) = (&it.name, list(own_settings(&it.spec)));
             if !own.is_empty() {
                 remarks.object(&self.options, name, format!("{name} has changed in netd, and the swarm has no setting for its {own}: undo the change"));
@@ -51,19 +55,32 @@ fn own_settings(spec: &ServiceSpec) -> BTreeSet<String> {
         .filter(|(name, value)| {
             defaults[name] != **value && IN_DOCKER.split(' ').all(|it| it != *name)
         });
-    let has_label = |name| spec.labels.contains_key(name);
-    let has_port = |has: fn(&api::cluster::Publish) -> bool| spec.ports.iter().any(has);
+    let label = |name: &str| spec.labels.get(name).map(String::as_str);
+    let has_port = |has: fn(&Publish) -> bool| spec.ports.iter().any(has);
+    let algorithm = label(ServiceSpec::ALGORITHM_LABEL).unwrap_or(Algorithm::DEFAULT_VIP.as_str());
+    let affinity = label(ServiceSpec::AFFINITY_LABEL).and_then(|it| it.parse().ok());
+    let entrypoint = spec
+        .task
+        .container
+        .as_ref()
+        .and_then(|it| it.entrypoint.as_ref());
     let others = [
         (
             "Algorithm",
-            spec.algorithm.is_some() && !has_label(ServiceSpec::ALGORITHM_LABEL)
-                || has_port(|it| it.algorithm.is_some()),
+            is_other(spec.algorithm.as_deref(), algorithm)
+                || has_port(|it| {
+                    is_other(
+                        it.algorithm.as_deref(),
+                        Algorithm::DEFAULT_PUBLISHED.as_str(),
+                    )
+                }),
         ),
         (
             "Affinity",
-            spec.affinity > 0 && !has_label(ServiceSpec::AFFINITY_LABEL)
-                || has_port(|it| it.affinity > 0),
+            spec.affinity != affinity.unwrap_or(0) || has_port(|it| it.affinity > 0),
         ),
+        // Docker's form takes an empty one for that of the image.
+        ("Entrypoint", entrypoint.is_some_and(Vec::is_empty)),
         ("DirectReturn", has_port(|it| it.direct_return)),
     ];
     let others = others
@@ -71,6 +88,10 @@ fn own_settings(spec: &ServiceSpec) -> BTreeSet<String> {
         .filter(|it| it.1)
         .map(|it| it.0.to_owned());
     changed.map(|it| it.0.clone()).chain(others).collect()
+}
+
+fn is_other(algorithm: Option<&str>, usual: &str) -> bool {
+    algorithm.is_some_and(|it| it != usual)
 }
 
 #[cfg(test)]
@@ -85,7 +106,10 @@ mod tests {
             ..Container::default()
         };
         container.cgroup.swap_bytes = Some(1);
-        let mut spec = ServiceSpec::default();
+        let mut spec = ServiceSpec {
+            algorithm: Some("rr".to_owned()),
+            ..ServiceSpec::default()
+        };
         spec.task.container = Some(container.clone());
         assert_eq!(list(own_settings(&spec)), "");
         (container.shm_size, spec.affinity) = (1 << 20, 5);

@@ -178,12 +178,16 @@ pub(super) fn covered_mounts(proc: &Path, container: &Container) -> io::Result<B
     let table = find(&processes(proc)?, container).map(|it| read(it.join("mountinfo")));
     let mounts = container.visible_mounts();
     let kept = mounts.filter(|it| holds_data(&clean_path(&it.destination)));
-    let sources = Vec::from_iter(kept.map(|it| &*it.source));
+    // dockerd's list has no sources of unnamed volumes.
+    let sources = Vec::from_iter(kept.map(|it| match &*it.source {
+        "" => format!("/{}/_data", it.name),
+        source => source.to_owned(),
+    }));
     Ok(covered(&table.unwrap_or_default(), &sources))
 }
 
 /// The points of the mounts of `sources` that are out of sight, by a table of `proc_pid_mountinfo(5)`.
-fn covered(table: &str, sources: &[&str]) -> BTreeSet<String> {
+fn covered(table: &str, sources: &[String]) -> BTreeSet<String> {
     struct Entry<'a> {
         id: &'a str,
         parent: &'a str,
@@ -204,7 +208,7 @@ fn covered(table: &str, sources: &[&str]) -> BTreeSet<String> {
     // A root is relative to its file system.
     let is_stated = |entry: &&Entry<'_>| {
         let end = || entry.root.rsplit('/').take(2);
-        let is_source = |it: &&str| it.ends_with(entry.root) || it.rsplit('/').take(2).eq(end());
+        let is_source = |it: &String| it.ends_with(entry.root) || it.rsplit('/').take(2).eq(end());
         entry.root != "/" && sources.iter().any(is_source)
     };
     let is_covered = |inner: &&Entry<'_>| {
@@ -268,7 +272,7 @@ mod tests {
             5 1 8:1 /volumes/c/_data /data rw\n\
             6 5 8:1 /volumes/d/_data /data/nested rw\n";
         let volumes = ["a", "b", "c", "d"].map(|it| format!("/docker/volumes/{it}/_data"));
-        let sources = Vec::from_iter(volumes.iter().map(String::as_str).chain(["/srv/inner"]));
+        let sources = Vec::from_iter(volumes.into_iter().chain(["/srv/inner".to_owned()]));
         assert_eq!(
             Vec::from_iter(covered(table, &sources)),
             ["/data/inner", "/same"]

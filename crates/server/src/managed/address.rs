@@ -25,6 +25,8 @@ use crate::refusal::Refusal;
 use crate::{Handle, ThisNode};
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time by which the claim of a holder may come after that of a node that has found it.
+const CLAIM_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refusal> {
     let state = agent.manager()?.latest().await?;
@@ -117,7 +119,15 @@ pub(crate) async fn create(
     spec: &AddressSpec,
 ) -> Result<FloatingAddress, Refusal> {
     let (agent, spec) = (agent.clone(), spec.clone());
-    to_the_end(async move { create_or_undo(&agent, &spec).await }).await
+    to_the_end(async move {
+        let mut was_held = false;
+        match create_or_undo(&agent, &spec, &mut was_held).await {
+            // If gossip is late, two nodes take it at once, and one finds the other on the link.
+            Err(_) if was_held => create_or_undo(&agent, &spec, &mut was_held).await,
+            other => other,
+        }
+    })
+    .await
 }
 
 pub(crate) async fn move_to(
@@ -224,7 +234,12 @@ async fn to_the_end(
     ended.map_err(|error| Refusal::Failed(error.to_string()))?
 }
 
-async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<FloatingAddress, Refusal> {
+/// Sets `was_held` if it refuses the address as in use although a node holds it.
+async fn create_or_undo(
+    agent: &ThisNode,
+    spec: &AddressSpec,
+    was_held: &mut bool,
+) -> Result<FloatingAddress, Refusal> {
     let (manager, address) = (agent.manager()?, spec.address);
     let constraints = spec.constraints.iter().map(|it| it.parse());
     let constraints = constraints.collect::<Result<_, model::spec::BadConstraint>>();
@@ -261,6 +276,8 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Floating
         None
     };
     if let Some(owner) = claims.conflict().or(other.as_deref()) {
+        let held = Claims::wait(agent, address, |it| it.holders().next().is_some());
+        *was_held = timeout(CLAIM_DELAY, held).await.is_ok();
         withdraw(agent, address).await?;
         let text = format!("address {address} is in use by {owner}: choose a free one");
         return Err(Refusal::InUse(text));

@@ -198,7 +198,8 @@ impl Orders {
                 // Silence proves nothing: this node may be the one that is cut off.
                 let is_left = heirs(&address).all(|it| answers.get(it) == Some(&false));
                 if is_taken {
-                    host.release(address).await?;
+                    // It may just have run out.
+                    drop(host.release(address).await);
                 } else if is_left {
                     host.prolong(&[address], LONG_LEASE).await?;
                     prolonged.push(address);
