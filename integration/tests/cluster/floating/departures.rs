@@ -58,7 +58,7 @@ fn an_address_outlasts_the_end_of_netd_on_its_holder_and_then_on_the_next() -> R
     })?;
     let [address, _] = lab.underlay().host(50);
     let lease = format!(
-        r#"lease() {{ for it in ${{@:2}}; do ip -n ${{CLIENT%client}}$it address show to {address}; done | grep -E "valid_lft $1sec"; }}"#
+        r#"lease() {{ left=$1; shift; for it; do ip -n ${{CLIENT%client}}$it address show to {address}; done | grep -E "valid_lft ${{left}}sec"; }}"#
     );
     let script = format!(
         "netctl address create {address}; netctl address move {address} n2; soon lease '..?' n2"
