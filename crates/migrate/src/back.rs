@@ -35,7 +35,7 @@ impl Migration {
             let mut selected = select(groups(&survey, &journal), stacks)?;
             for group in &selected {
                 self.check_return(&survey, group, &selected).await?;
-                self.check_half_moved(&survey, group).await?;
+                self.check_half_moved(&survey, group, &selected).await?;
                 self.check_untaken(&survey, group).await?;
             }
             self.check_orphans(&journal, &survey, stacks).await?;

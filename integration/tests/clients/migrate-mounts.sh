@@ -45,3 +45,10 @@ netctl service update --shm-size 200m cache >&2
 refuses 'no setting for its ShmSize' migrate back cache
 netctl service rollback cache >&2
 migrate back cache >&2
+
+# The swarm enforces no list that it stores, and knows no encryption of a whole cluster.
+swarm network create -d overlay -o netd.allow.from=api listed >/dev/null
+start guarded --network listed --endpoint-mode dnsrr web:1
+eventually migrate move guarded
+netctl cluster update --encrypted >&2
+refuses 'restriction encrypted only in netd*restriction netd.allow.from only in netd' migrate back guarded

@@ -62,11 +62,18 @@ impl Migration {
     }
 
     /// After an interrupted move, netd may serve the clients.
-    pub(super) async fn check_half_moved(&self, survey: &Survey, group: &Group) -> Result<()> {
+    pub(super) async fn check_half_moved(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        all: &[Group],
+    ) -> Result<()> {
         let mut remarks = Remarks::default();
         if matches!(group.phase, Phase::Switching | Phase::Resuming)
             && (group.has_taken || !group.stops_first)
         {
+            self.check_neighbours(survey, group, all, &mut remarks)
+                .await?;
             self.check_clients(survey, group, &mut remarks).await?;
         }
         refuse(remarks.blockers.into_iter().collect())
@@ -297,21 +304,7 @@ impl Migration {
                 .iter()
                 .any(|it| it["Id"] == *id && it["Driver"] == "overlay")
         });
-        for network in listed.iter().filter(|it| used.contains(text(&it["Id"]))) {
-            let name = text(&network["Name"]);
-            let theirs = survey.networks.values().find(|it| it["Name"] == name);
-            for option in [FROM, "encrypted"] {
-                if !network["Options"][option].is_null()
-                    && theirs.is_some_and(|it| it["Options"][option].is_null())
-                {
-                    remarks.object(
-                        &self.options,
-                        name,
-                        format!("network {name} has the restriction {option} only in netd"),
-                    );
-                }
-            }
-        }
+        self.check_networks(survey, group, &listed, remarks).await?;
         for other in survey.own.iter().filter(|it| {
             all.iter()
                 .all(|group| !group.services.contains_key(it.name()))

@@ -1,20 +1,22 @@
-//! The settings of netd's services that Docker's form of a spec lacks. A move sets none, and a return would drop them.
+//! The settings of services and networks that only netd has or enforces. A return would drop them.
 
 use std::collections::BTreeSet;
 
 use api::NodeApi as _;
-use api::cluster::{Container, Publish, ServiceSpec};
+use api::cluster::{Container, NetworkSpec, Publish, ServiceSpec};
 use model::Algorithm;
+use model::spec::policy::FROM;
 use serde_json::{Value, json};
 
 use crate::error::Result;
 use crate::journal::Group;
-use crate::objects::list;
+use crate::objects::{items, list, text};
 use crate::plan::Remarks;
 use crate::session::Migration;
+use crate::survey::{Survey, attachments};
 
 /// The fields of a container that Docker's form has: a change of them shows in the fingerprint.
-const IN_DOCKER: &str = "Apparmor DnsOptions DnsSearch DnsServers Entrypoint GatewayHosts Groups Hosts Image Init LogDriver \
+const IN_DOCKER: &str = "DnsOptions DnsSearch DnsServers Entrypoint GatewayHosts Groups Hosts Image Init LogDriver \
     LogOptions Login Mounts NoNewPrivileges OomScore OpenStdin ReadOnly Seccomp SwapBytes Swappiness Sysctls Tty Ulimits Unfiltered";
 
 impl Migration {
@@ -34,6 +36,64 @@ impl Migration {
         }
         Ok(())
     }
+
+    /// `listed` are netd's networks. The swarm stores their lists as options, and enforces none.
+    pub(super) async fn check_networks(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        listed: &[Value],
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        let cluster = self.netd.membership().await?.cluster;
+        let encrypts_all = cluster.is_some_and(|it| it.spec.encrypted == Some(true));
+        let is_used = |network: &&Value| {
+            let mut services = group.services.keys().filter_map(|it| survey.own(it));
+            services.any(|it| {
+                let mut ports = items(&it.endpoint["Ports"]).iter();
+                attachments(&it.spec)
+                    .iter()
+                    .any(|it| it["Target"] == network["Id"])
+                    || network["Ingress"] == true && ports.any(|it| it["PublishMode"] != "host")
+            })
+        };
+        for network in listed
+            .iter()
+            .filter(|it| it["Driver"] == "overlay")
+            .filter(is_used)
+        {
+            let (name, options) = (text(&network["Name"]), &network["Options"]);
+            let theirs = survey
+                .networks
+                .values()
+                .find(|it| it["Name"] == name)
+                .unwrap_or(&Value::Null);
+            let lost = [
+                (FROM, !options[FROM].is_null()),
+                (
+                    "enable_icc",
+                    NetworkSpec::boolean(text(&options[NetworkSpec::ICC])) == Some(false),
+                ),
+                (
+                    "encrypted",
+                    (encrypts_all || !options["encrypted"].is_null())
+                        && theirs["Options"]["encrypted"].is_null(),
+                ),
+                (
+                    "internal",
+                    network["Internal"] == true && theirs["Internal"] != true,
+                ),
+            ];
+            for (option, _) in lost.into_iter().filter(|it| it.1) {
+                remarks.object(
+                    &self.options,
+                    name,
+                    format!("network {name} has the restriction {option} only in netd"),
+                );
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Their names, as `netctl service inspect` has them.
@@ -47,7 +107,11 @@ fn own_settings(spec: &ServiceSpec) -> BTreeSet<String> {
         Value::from_iter(objects.flatten())
     };
     let defaults = fields(&Container::default());
-    let stated = spec.task.container.as_ref().map(fields).unwrap_or_default();
+    let mut stated = spec.task.container.as_ref().map(fields).unwrap_or_default();
+    // Docker's form has no other profile.
+    if stated["Apparmor"] == "unconfined" {
+        stated["Apparmor"] = defaults["Apparmor"].clone();
+    }
     let changed = stated
         .as_object()
         .into_iter()
@@ -106,6 +170,7 @@ mod tests {
             ..Container::default()
         };
         container.cgroup.swap_bytes = Some(1);
+        container.apparmor = "unconfined".to_owned();
         let mut spec = ServiceSpec {
             algorithm: Some("rr".to_owned()),
             ..ServiceSpec::default()
@@ -113,8 +178,12 @@ mod tests {
         spec.task.container = Some(container.clone());
         assert_eq!(list(own_settings(&spec)), "");
         (container.shm_size, spec.affinity) = (1 << 20, 5);
+        container.apparmor = "own".to_owned();
         container.cgroup.cpuset_cpus = "0".to_owned();
         spec.task.container = Some(container);
-        assert_eq!(list(own_settings(&spec)), "Affinity, CpusetCpus, ShmSize");
+        assert_eq!(
+            list(own_settings(&spec)),
+            "Affinity, Apparmor, CpusetCpus, ShmSize"
+        );
     }
 }
