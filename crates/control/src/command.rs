@@ -43,7 +43,7 @@ pub use edge::ports::{
     set_address_ports,
 };
 pub use edge::reach::reach_warnings;
-pub use edge::{BadEdge, block, create_address, move_address, remove_address, unblock};
+pub use edge::{BadEdge, block, create_address, end_move, move_address, remove_address, unblock};
 pub use error::{CommandError, CommandErrorKind};
 pub(crate) use keys::revoke_keys;
 pub use keys::{adopt_keys, advance_keys, rotate_keys};

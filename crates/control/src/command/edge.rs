@@ -115,23 +115,37 @@ pub fn remove_address(draft: &mut Draft, address: IpAddr) -> Result<(), CommandE
     })
 }
 
-/// Has a node take a floating address, with a term above that of its present holder; `None` ends the move. Returns
-/// the address.
+/// Has a node take a floating address, with a term above that of its present holder. Returns the address.
 ///
 /// # Errors
 /// When the address does not exist, or is on all nodes.
 pub fn move_address(
     draft: &mut Draft,
     address: IpAddr,
-    target: Option<(Id, u64)>,
+    target: (Id, u64),
 ) -> Result<FloatingAddress, CommandError> {
     change(draft, |edge| match edge.addresses.get_mut(&address) {
         None => Err(BadEdge::NoAddress(address)),
         Some(it) if it.is_on_all => Err(BadEdge::OnAll(address)),
         Some(it) => {
-            it.moved = target;
+            it.moved = Some(target);
             Ok(it.clone())
         }
+    })
+}
+
+/// Ends the move of an address to `target`, unless a later one has replaced it.
+///
+/// # Errors
+/// When the address does not exist.
+pub fn end_move(draft: &mut Draft, address: IpAddr, target: (Id, u64)) -> Result<(), CommandError> {
+    change(draft, |edge| {
+        let known = edge.addresses.get_mut(&address);
+        known
+            .ok_or(BadEdge::NoAddress(address))?
+            .moved
+            .take_if(|it| *it == target);
+        Ok(())
     })
 }
 
@@ -237,7 +251,9 @@ mod tests {
         };
         world.decide(|draft| {
             create_address(draft, address, spec.clone()).unwrap();
-            move_address(draft, address, Some((Id::new(1), 7))).unwrap();
+            move_address(draft, address, (Id::new(1), 7)).unwrap();
+            // That of an earlier move.
+            end_move(draft, address, (Id::new(2), 7)).unwrap();
             draft.change(Id::new(3), |node: &mut Node| {
                 node.spec.availability = Availability::Drain;
             });

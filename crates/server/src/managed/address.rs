@@ -346,11 +346,12 @@ async fn hand_over(
         };
         drop(present);
         Ok((
+            node,
             draft.node_name(node),
-            command::move_address(draft, address, Some((node, term)))?,
+            command::move_address(draft, address, (node, term))?,
         ))
     });
-    let (target, stored) = moving.await?;
+    let (id, target, stored) = moving.await?;
     let has_moved = |it: &Claims| it.holders().all(|it| it.term >= term) && it.highest_term >= term;
     let claims = Claims::wait(agent, address, |it| {
         has_moved(it) && it.holders().count() < 2 && !it.awaits_hook()
@@ -358,7 +359,7 @@ async fn hand_over(
     .await;
     // Otherwise the node would take the address whenever it can, or after all nodes have restarted.
     manager
-        .command(|draft| command::move_address(draft, address, None))
+        .command(|draft| command::end_move(draft, address, (id, term)))
         .await?;
     let former = before.holder_names().into_iter().filter(|it| *it != target);
     let containers = former.filter_map(|it| {
