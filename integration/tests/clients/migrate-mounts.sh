@@ -44,11 +44,17 @@ prints '?node.hostname==n1?' service cache '{{.Spec.TaskTemplate.Placement.Const
 netctl service update --shm-size 200m cache >&2
 refuses 'no setting for its ShmSize' migrate back cache
 netctl service rollback cache >&2
+create backup --replicas 0 --mount "type=bind,src=$PWD/n1/volumes,dst=/all,readonly" web:1
+refuses 'backup binds*no longer find the volumes of cache' migrate back cache
+netctl service rm backup >&2
 migrate back cache >&2
 
 # The swarm enforces no list that it stores, and knows no encryption of a whole cluster.
 swarm network create -d overlay -o netd.allow.from=api listed >/dev/null
 start guarded --network listed --endpoint-mode dnsrr web:1
 eventually migrate move guarded
+echo y | swarm network rm ingress >/dev/null
+eventually swarm network create -d overlay --ingress --opt encrypted ingress
+eventually refuses 'only the swarm encrypts its ingress network' migrate plan
 netctl cluster update --encrypted >&2
 refuses 'restriction encrypted only in netd*restriction netd.allow.from only in netd' migrate back guarded

@@ -454,6 +454,7 @@ impl Migration {
             .await?;
         remarks.blockers.extend(foreign_users(&group, survey));
         self.check_replicas(&group, remarks).await?;
+        self.check_readers(survey, &group, remarks).await?;
         let all = self.netd.cluster_volumes().await?;
         for machine in survey.reachable() {
             let node = &machine.node.name;

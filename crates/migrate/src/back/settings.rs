@@ -8,6 +8,7 @@ use model::Algorithm;
 use model::spec::policy::FROM;
 use serde_json::{Value, json};
 
+use crate::engine::Call;
 use crate::error::Result;
 use crate::journal::Group;
 use crate::objects::{items, list, text};
@@ -45,8 +46,10 @@ impl Migration {
         listed: &[Value],
         remarks: &mut Remarks,
     ) -> Result<()> {
-        let cluster = self.netd.membership().await?.cluster;
-        let encrypts_all = cluster.is_some_and(|it| it.spec.encrypted == Some(true));
+        let encrypts_all = self.encrypts_all().await?;
+        let networks: Vec<Value> = self
+            .dockerd(survey.manager(), Call::get("/networks"))
+            .await?;
         let is_used = |network: &&Value| {
             let mut services = group.services.keys().filter_map(|it| survey.own(it));
             services.any(|it| {
@@ -63,11 +66,10 @@ impl Migration {
             .filter(is_used)
         {
             let (name, options) = (text(&network["Name"]), &network["Options"]);
-            let theirs = survey
-                .networks
-                .values()
-                .find(|it| it["Name"] == name)
-                .unwrap_or(&Value::Null);
+            let is_twin = |it: &&Value| {
+                it["Name"] == name || it["Ingress"] == true && network["Ingress"] == true
+            };
+            let theirs = networks.iter().find(is_twin).unwrap_or(&Value::Null);
             let lost = [
                 (FROM, !options[FROM].is_null()),
                 (

@@ -1,13 +1,14 @@
 //! The places of a group's volumes at its return.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use api::NodeApi as _;
 
 use crate::data::{binds, has_volumes_by_slot, locate, names};
 use crate::error::{Error, Result};
 use crate::journal::{Group, Member, Phase, VolumeCopy};
-use crate::objects::{Object, list};
+use crate::objects::{Object, list, text};
 use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
@@ -137,6 +138,43 @@ impl Migration {
                         task.name, volume.name
                     ),
                 );
+            }
+        }
+        Ok(())
+    }
+
+    /// Services that reach the group's volumes by a bind of netd's directory, as backups do.
+    pub(super) async fn check_readers(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        let mut volumes = self.netd.cluster_volumes().await?;
+        volumes.retain(|own| group.volumes().iter().any(|it| it.name == own.name));
+        for other in survey
+            .own
+            .iter()
+            .filter(|it| !group.services.contains_key(it.name()))
+        {
+            let paths = binds(&other.spec).map(|it| text(&it["Source"]));
+            for path in paths.filter(|it| it.len() > 1) {
+                let is_reached =
+                    |it: &Path| it.starts_with(path) || Path::new(path).starts_with(it);
+                if volumes
+                    .iter()
+                    .any(|it| is_reached(Path::new(&it.mountpoint)))
+                {
+                    let name = other.name();
+                    remarks.object(
+                        &self.options,
+                        name,
+                        format!(
+                            "{name} binds {path}, and would no longer find the volumes of {} there",
+                            group.name()
+                        ),
+                    );
+                }
             }
         }
         Ok(())

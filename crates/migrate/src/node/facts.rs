@@ -3,11 +3,12 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use api::cluster::NetworkSpec;
 use serde_json::Value;
 
 use super::{Daemons, blocking, containers, files, firewall};
 use crate::engine::Call;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, found};
 use crate::objects::{Volume, items, text};
 use crate::step::{Facts, Holdings};
 
@@ -66,6 +67,11 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
             .await?,
         node.netd.images().await?,
     );
+    let gateway = found(
+        Call::get("/networks/docker_gwbridge")
+            .to(&node.dockerd)
+            .await,
+    )?;
     let missing = images
         .iter()
         .filter(|it| known.iter().all(|known| it["Id"] != known.id));
@@ -81,7 +87,7 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
                 )
             })
             .collect(),
-        restrictions: restrictions(&info, &settings),
+        restrictions: restrictions(&info, &settings, &gateway.unwrap_or_default()),
         servers: containers::servers(),
         senders: containers::senders(),
         chains: firewall::refusing_chains().await,
@@ -131,7 +137,9 @@ async fn volumes(node: &Daemons<'_>) -> Result<Vec<Volume>> {
     Ok(serde_json::from_value(items(&answer["Volumes"]).into())?)
 }
 
-fn restrictions(info: &Value, settings: &Value) -> Vec<String> {
+/// `gateway` is the bridge by which the swarm's tasks reach the outside.
+fn restrictions(info: &Value, settings: &Value, gateway: &Value) -> Vec<String> {
+    let masquerades = text(&gateway["Options"]["com.docker.network.bridge.enable_ip_masquerade"]);
     let has = |option: &str| {
         items(&info["SecurityOptions"])
             .iter()
@@ -145,6 +153,10 @@ fn restrictions(info: &Value, settings: &Value) -> Vec<String> {
             has("name=no-new-privileges") || settings["no-new-privileges"] == true,
         ),
         ("seccomp-profile", has("profile=/")),
+        (
+            "outbound",
+            gateway["Internal"] == true || NetworkSpec::boolean(masquerades) == Some(false),
+        ),
         ("icc", settings["icc"] == false),
         ("ip", settings["ip"].is_string()),
         (
@@ -156,4 +168,23 @@ fn restrictions(info: &Value, settings: &Value) -> Vec<String> {
         .filter(|it| it.1)
         .map(|it| it.0.to_owned())
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_gateway_without_a_way_out_is_a_restriction() {
+        let of = |gateway| restrictions(&Value::Null, &Value::Null, &gateway).concat();
+        let masquerade =
+            |it| json!({"Options": {"com.docker.network.bridge.enable_ip_masquerade": it}});
+        assert_eq!(
+            [json!({"Internal": true}), masquerade("false")].map(of),
+            ["outbound"; 2]
+        );
+        assert_eq!([Value::Null, masquerade("true")].map(of), [""; 2]);
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use api::{Finding, Verdict};
+use api::{Finding, NodeApi as _, Verdict};
 use futures_util::future::try_join_all;
 use serde_json::Value;
 
@@ -54,11 +54,34 @@ impl Migration {
                 "only the swarm has autolock: run `netctl cluster update --autolock`".to_owned(),
             );
         }
+        if groups.iter().any(|it| it.phase == Phase::Swarm) && self.lifts_encryption(survey).await?
+        {
+            remarks.object(&self.options, "ingress", "only the swarm encrypts its ingress network: run `netctl network update ingress --encrypted`".to_owned());
+        }
         remarks.notes.extend(groups.iter().flat_map(differences));
         for (_, machine) in survey.members() {
             examine(machine, groups, &self.options, &mut remarks);
         }
         Ok(remarks)
+    }
+
+    /// Whether the requests to published ports would pass between nodes in clear text only in netd.
+    async fn lifts_encryption(&self, survey: &Survey) -> Result<bool> {
+        let is_encrypted = |all: Vec<Value>| {
+            all.iter()
+                .any(|it| it["Ingress"] == true && !it["Options"]["encrypted"].is_null())
+        };
+        Ok(is_encrypted(
+            self.dockerd(survey.manager(), Call::get("/networks"))
+                .await?,
+        ) && !is_encrypted(Call::get("/networks").to(&self.netd).await?)
+            && !self.encrypts_all().await?)
+    }
+
+    /// Whether netd encrypts all networks, whatever their options are.
+    pub(crate) async fn encrypts_all(&self) -> Result<bool> {
+        let cluster = self.netd.membership().await?.cluster;
+        Ok(cluster.is_some_and(|it| it.spec.encrypted == Some(true)))
     }
 
     /// Checks hosts, and the ports between them.
@@ -143,6 +166,7 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
             "userns-remap" => drop(remarks.blockers.insert(format!(
                 "{node}: dockerd shifts the owners of files, and netd has no user namespaces"
             ))),
+            "outbound" => remarks.object(options, name, format!("{node}: docker_gwbridge keeps the swarm's tasks from the outside, and netd does not: give them the label netd.allow.to")),
             _ => remarks.object(
                 options,
                 name,
