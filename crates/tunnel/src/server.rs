@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
@@ -29,6 +29,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const PATIENCE: Duration = Duration::from_secs(10);
 /// How long packets of former sessions may still arrive.
 const ON_THE_WAY: Duration = Duration::from_secs(1);
+/// How long a process may stay on the port after another one has got its place: two looks, and the time for packets.
+const LINGERS: Duration = Duration::from_secs(2);
 
 /// Where the socket is, and whose name it is to have.
 struct Place<'a> {
@@ -45,6 +47,21 @@ impl Place<'_> {
     /// Whether the process may still get to its place.
     fn is_open(&self) -> bool {
         self.own.is_some() && identity(&self.bound) == self.own
+    }
+
+    /// Waits for the end of the process that has had the place before the present one: steering tells only two apart.
+    /// Both sides of a replacement wait, since those of earlier releases do not.
+    fn await_former(&self) {
+        let renamed = fs::symlink_metadata(self.wanted).ok().and_then(|it| {
+            let (seconds, nanos) = (
+                it.ctime().try_into().ok()?,
+                it.ctime_nsec().try_into().ok()?,
+            );
+            Some(UNIX_EPOCH + Duration::new(seconds, nanos))
+        });
+        if let Some(time) = renamed {
+            sleep(LINGERS.saturating_sub(time.elapsed().unwrap_or_default()));
+        }
     }
 }
 
@@ -172,6 +189,7 @@ impl Server {
             Request::Status => {}
             Request::Watch => next = Next::Keep,
             Request::Retire => {
+                place.await_former();
                 self.retired = Some(Instant::now());
                 self.engine.set_retiring(true);
                 handover::send(connection, self.engine.queues())?;
@@ -187,6 +205,7 @@ impl Server {
 impl Server {
     fn configure(&mut self, settings: &Settings, place: &Place<'_>) -> io::Result<()> {
         if settings.replaces.is_some() && self.replaced.is_none() && !self.has_place {
+            place.await_former();
             self.engine = Engine::new(handover::take(place.wanted)?);
         }
         self.engine.configure(settings)?;
