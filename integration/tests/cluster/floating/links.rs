@@ -6,15 +6,17 @@ use integration::lab::{Lab, Mode, Spec};
 
 use super::run_in;
 
-/// `plug N` gives a node the interface `pub`, on a switch at the client.
+/// `plug N` gives a node the interface `pub`, on a switch at the client. The ports have no addresses: one that is taken
+/// out of the switch would answer its node.
 const PRELUDE: &str = r#"
     ip -n $CLIENT link add switch up type bridge; ip -n $CLIENT address add 198.51.100.100/24 dev switch
     plug() {
         node=${CLIENT%client}n$1
-        ip -n $CLIENT link add port$1 up master switch type veth peer name pub netns $node
+        ip -n $CLIENT link add port$1 master switch type veth peer name pub netns $node
+        ip -n $CLIENT link set port$1 addrgenmode none; ip -n $CLIENT link set port$1 up
         ip -n $node address add 198.51.100.$1/24 dev pub; ip -n $node link set pub up
     }
-    shows() { netctl address ls --no-trunc | grep "$1"; }
+    shows() { listed=$(netctl address ls --no-trunc); echo "$listed" | grep "$1"; }
 "#;
 const UNPLUG: &str = "\nfor it in 1 2 3; do ip -n $CLIENT link delete port$it; done";
 
