@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use model::spec::{clean_path, holds_data};
+use model::spec::{SCOPE_LABEL, clean_path, holds_data};
 use serde_json::Value;
 
 use crate::journal::{Group, Member, Phase, VolumeCopy};
@@ -12,8 +12,6 @@ use crate::spec;
 use crate::survey::{Machine, Survey};
 
 const HOSTNAME: &str = "{{.Node.Hostname}}";
-/// The label by which netd keeps volumes on no certain node.
-const SCOPE: &str = "netd.scope";
 const SLOT: &str = "{{.Task.Slot}}";
 /// Sources of binds that every node has, and that hold no data.
 const OF_SYSTEM: [&str; 14] = [
@@ -51,6 +49,11 @@ pub(crate) fn binds(spec: &Value) -> impl Iterator<Item = &Value> {
     // A single device, such as a serial port, is that of one node, and may bear only one user.
     let is_of_system = |it: &str| Path::new(it) == Path::new("/dev") || is_below(it, &OF_SYSTEM);
     spec::mounts(spec).filter(move |it| it["Type"] == "bind" && !is_of_system(text(&it["Source"])))
+}
+
+/// Whether a bind has files of the volume in this directory. One of the root is taken for a monitor's.
+pub(crate) fn reaches(bind: &str, volume: &Path) -> bool {
+    bind.len() > 1 && (volume.starts_with(bind) || Path::new(bind).starts_with(volume))
 }
 
 /// The paths that a node needs for a new task of a service. A running one outlives their removal.
@@ -231,13 +234,13 @@ fn has_loose_copy(spec: &Value, member: &Member, survey: &Survey) -> bool {
         it.unnamed_at.is_some()
             || survey.machine(&it.node).is_ok_and(|node| {
                 node.volume(&it.source)
-                    .is_some_and(|it| !it.options.is_empty() || it.labels.contains_key(SCOPE))
+                    .is_some_and(|it| !it.options.is_empty() || it.labels.contains_key(SCOPE_LABEL))
             })
     }) || spec::named_volumes(spec).any(|it| {
         let source = text(&it["Source"]);
         let runs = spec["Mode"]["ReplicatedJob"]["MaxConcurrent"].as_u64();
         source.contains(".Node.")
-            || !it["VolumeOptions"]["Labels"][SCOPE].is_null()
+            || !it["VolumeOptions"]["Labels"][SCOPE_LABEL].is_null()
             || (has_replicas || runs > Some(1)) && !source.contains(".Task.Slot")
     })
 }
@@ -265,7 +268,7 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
         for mount in task.volumes() {
             let path = &clean_path(&mount.destination);
             let is_named = spec::named_volumes(spec).any(|it| spec::is_at(it, path));
-            let is_data = holds_data(path) && spec["Labels"][SCOPE] != "node";
+            let is_data = holds_data(path) && spec["Labels"][SCOPE_LABEL] != "node";
             if is_named || !has_replicas && is_data {
                 found.add(
                     survey,

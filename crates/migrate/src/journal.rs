@@ -129,6 +129,15 @@ impl Member {
             .unwrap_or(self.running)
     }
 
+    /// Whether its files and its constraint for them leave it this node.
+    pub(crate) fn may_run_on(&self, node: &str) -> bool {
+        if self.volumes.is_empty() {
+            self.nodes.is_empty() || self.nodes.contains(node)
+        } else {
+            self.volumes.iter().any(|it| it.node == node)
+        }
+    }
+
     /// The nodes without which the swarm would start it on other data: those of its volumes, or else its only one.
     pub(crate) fn data_nodes(&self) -> BTreeSet<&String> {
         let is_bound = self.volumes.is_empty() && !self.is_loose && self.nodes.len() == 1;

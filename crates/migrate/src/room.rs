@@ -34,17 +34,10 @@ fn fits(free: [i64; 2], service: &Object) -> bool {
 
 /// The names of the nodes on which the tasks of a service can run.
 fn nodes<'a>(survey: &'a Survey, service: &Object, member: &Member) -> Vec<&'a str> {
-    let has_data = |node: &String| {
-        if member.volumes.is_empty() {
-            member.nodes.is_empty() || member.nodes.contains(node)
-        } else {
-            member.volumes.iter().any(|it| it.node == *node)
-        }
-    };
     let allowed = survey.members().filter(|(node, machine)| {
         node.spec["Availability"] != "drain"
             && spec::allows(&service.spec, node)
-            && has_data(&machine.node.name)
+            && member.may_run_on(&machine.node.name)
     });
     allowed.map(|it| &*it.1.node.name).collect()
 }

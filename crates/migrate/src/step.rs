@@ -94,6 +94,9 @@ pub(crate) struct Facts {
     pub(crate) settings: Vec<String>,
     /// The names of restrictions that hold for its containers alone.
     pub(crate) restrictions: Vec<String>,
+    /// The names of its other settings that change its containers, and that netd's do not match.
+    #[serde(default)]
+    pub(crate) defaults: Vec<String>,
     /// The chains of the host's firewall that may refuse or redirect clients.
     pub(crate) chains: BTreeSet<String>,
     /// The ports and protocols on which the node's own processes serve others.

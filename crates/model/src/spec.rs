@@ -43,6 +43,8 @@ pub use update::{FailureAction, UpdateOrder, UpdateSpec};
 
 /// The label with the name of an object's stack.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The label that says where the files of a volume are.
+pub const SCOPE_LABEL: &str = "netd.scope";
 
 /// What people and programs note about an object.
 pub type Labels = BTreeMap<String, String>;

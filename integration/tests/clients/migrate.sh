@@ -130,6 +130,9 @@ refuses 'web has changed in netd' migrate back web
 swarm node update --availability drain n1 >/dev/null
 refuses 'cannot start web on n1' migrate back web --ignore web
 swarm node update --availability active n1 >/dev/null
+netctl node update --availability pause n1 >/dev/null
+refuses 'n1 takes no tasks only in netd' migrate back web --ignore web
+netctl node update --availability active n1 >/dev/null
 netctl service update --publish-add published=8080,target=8080,mode=host,rate=1000/s web >&2
 refuses 'of the ports of web' migrate back web --ignore web
 netctl block add 203.0.113.9 >/dev/null
@@ -258,6 +261,9 @@ swarm service rm pair >/dev/null
 swarm node update --availability pause n1 >/dev/null
 start both --replicas 2 --read-only --mount src=both,dst=/data web:1
 eventually prints 2/2 swarm service ls -f name=both --format '{{.Replicas}}'
+start anywhere --replicas 0 web:1
+refuses 'n1 takes no tasks only in the swarm' migrate move anywhere
+swarm service rm anywhere >/dev/null
 swarm node update --availability active n1 >/dev/null
 migrate move both >&2
 refuses 'Read-only' netctl exec both.1 sh -c 'echo >>/etc/hosts'

@@ -22,7 +22,7 @@ pub enum ScopeLabel {
 }
 
 impl ScopeLabel {
-    pub const NAME: &str = "netd.scope";
+    pub const NAME: &str = model::spec::SCOPE_LABEL;
 
     /// `None` without the label, or for an unknown value.
     #[must_use]

@@ -387,15 +387,10 @@ impl Migration {
             service.name(),
             text(&spec::container(&service.spec)["Image"]),
         );
+        self.check_nodes(survey, service, member, remarks);
         let (mut lacks, mut has_node) = (Vec::new(), false);
         for (theirs, machine) in survey.members() {
             let (node, path) = (&machine.node.name, format!("/images/{image}/json"));
-            for key in spec::placing_labels(&service.spec).filter(|it| {
-                machine.node.spec.labels.get(*it).map(String::as_str)
-                    != theirs.spec["Labels"][it].as_str()
-            }) {
-                remarks.object(&self.options, "labels", format!("{name} is placed by the label {key}, which differs on {node} in the swarm: see `docker node update`"));
-            }
             if member.volumes.iter().any(|it| it.node == *node) {
                 let images: Vec<Value> = self
                     .dockerd(&machine.node, Call::get("/images/json"))

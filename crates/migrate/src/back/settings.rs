@@ -1,19 +1,20 @@
-//! The settings of services and networks that only netd has or enforces. A return would drop them.
+//! The settings of services, nodes and networks that only netd has or enforces. A return would drop them.
 
 use std::collections::BTreeSet;
 
 use api::NodeApi as _;
-use api::cluster::{Container, NetworkSpec, Publish, ServiceSpec};
+use api::cluster::{Availability, Container, NetworkSpec, Publish, ServiceSpec};
 use model::Algorithm;
 use model::spec::policy::FROM;
 use serde_json::{Value, json};
 
 use crate::engine::Call;
 use crate::error::Result;
-use crate::journal::Group;
-use crate::objects::{items, list, text};
+use crate::journal::{Group, Member};
+use crate::objects::{Object, items, list, text};
 use crate::plan::Remarks;
 use crate::session::Migration;
+use crate::spec;
 use crate::survey::{Survey, attachments};
 
 /// The fields of a container that Docker's form has: a change of them shows in the fingerprint.
@@ -36,6 +37,32 @@ impl Migration {
             }
         }
         Ok(())
+    }
+
+    /// The swarm has to keep a service off the nodes that netd keeps it off.
+    pub(super) fn check_nodes(
+        &self,
+        survey: &Survey,
+        service: &Object,
+        member: &Member,
+        remarks: &mut Remarks,
+    ) {
+        let name = service.name();
+        for (theirs, machine) in survey.members() {
+            let (node, own) = (&machine.node.name, &machine.node.spec);
+            for key in spec::placing_labels(&service.spec).filter(|it| {
+                own.labels.get(*it).map(String::as_str) != theirs.spec["Labels"][it].as_str()
+            }) {
+                remarks.object(&self.options, "labels", format!("{name} is placed by the label {key}, which differs on {node} in the swarm: see `docker node update`"));
+            }
+            if own.availability != Availability::Active
+                && theirs.spec["Availability"] == "active"
+                && spec::allows(&service.spec, theirs)
+                && (member.may_run_on(node) || member.is_loose || spec::is_global(&service.spec))
+            {
+                remarks.object(&self.options, "drains", format!("{node} takes no tasks only in netd, and the swarm could start {name} there: give it the same availability in both"));
+            }
+        }
     }
 
     /// `listed` are netd's networks. The swarm stores their lists as options, and enforces none.

@@ -1,11 +1,10 @@
 //! The places of a group's volumes at its return.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use api::NodeApi as _;
 
-use crate::data::{binds, has_volumes_by_slot, locate, names};
+use crate::data::{binds, has_volumes_by_slot, locate, names, reaches};
 use crate::error::{Error, Result};
 use crate::journal::{Group, Member, Phase, VolumeCopy};
 use crate::objects::{Object, list, text};
@@ -157,13 +156,10 @@ impl Migration {
             .iter()
             .filter(|it| !group.services.contains_key(it.name()))
         {
-            let paths = binds(&other.spec).map(|it| text(&it["Source"]));
-            for path in paths.filter(|it| it.len() > 1) {
-                let is_reached =
-                    |it: &Path| it.starts_with(path) || Path::new(path).starts_with(it);
+            for path in binds(&other.spec).map(|it| text(&it["Source"])) {
                 if volumes
                     .iter()
-                    .any(|it| is_reached(Path::new(&it.mountpoint)))
+                    .any(|it| reaches(path, it.mountpoint.as_ref()))
                 {
                     let name = other.name();
                     remarks.object(

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use api::cluster::NetworkSpec;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Daemons, blocking, containers, files, firewall};
 use crate::engine::Call;
@@ -13,6 +13,16 @@ use crate::objects::{Volume, items, text};
 use crate::step::{Facts, Holdings};
 
 const SETTINGS: &str = "/etc/docker/daemon.json";
+/// Its keys that change each container, and that `/info` does not show.
+const DEFAULTS: [&str; 7] = [
+    "cgroup-parent",
+    "default-shm-size",
+    "default-ulimits",
+    "dns",
+    "dns-opts",
+    "dns-search",
+    "init",
+];
 
 /// `None` if nothing listens at the socket, or netd does.
 async fn info(node: &Daemons<'_>) -> Result<Option<Value>> {
@@ -33,8 +43,9 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
     };
     let mut volumes = volumes(node).await?;
     let theirs = Path::new(text(&info["DockerRootDir"])).join("volumes");
+    let host = node.netd.host().await?;
     let (volumes, free_bytes, separate_free_bytes) =
-        blocking(node.netd.host().await?.state_dir, move |state| {
+        blocking(host.state_dir.clone(), move |state| {
             let own = Some(state.join("volumes"))
                 .filter(|it| it.exists())
                 .unwrap_or_else(|| state.to_owned());
@@ -88,6 +99,7 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
             })
             .collect(),
         restrictions: restrictions(&info, &settings, &gateway.unwrap_or_default()),
+        defaults: defaults(&info, &settings, &host.log_driver, host.runtime.as_deref()),
         servers: containers::servers(),
         senders: containers::senders(),
         chains: firewall::refusing_chains().await,
@@ -170,14 +182,35 @@ fn restrictions(info: &Value, settings: &Value, gateway: &Value) -> Vec<String> 
         .collect()
 }
 
+/// `log_driver` and `runtime` are netd's.
+fn defaults(
+    info: &Value,
+    settings: &Value,
+    log_driver: &str,
+    runtime: Option<&Path>,
+) -> Vec<String> {
+    let [their_driver, their_runtime] =
+        ["LoggingDriver", "DefaultRuntime"].map(|it| text(&info[it]));
+    // Those in files stay with `service logs`.
+    let has_other_logs = !["json-file", "local", log_driver].contains(&their_driver);
+    let has_other_runtime = !["runc", "crun"].contains(&their_runtime)
+        && runtime.is_none_or(|it| !it.to_string_lossy().contains(their_runtime));
+    let empty = [json!(null), json!(false), json!(""), json!([]), json!({})];
+    let stated = DEFAULTS.map(|it| (it, !empty.contains(&settings[it])));
+    let shown = [
+        ("log-driver", has_other_logs),
+        ("default-runtime", has_other_runtime),
+    ];
+    let all = stated.into_iter().chain(shown);
+    all.filter(|it| it.1).map(|it| it.0.to_owned()).collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
-    fn a_gateway_without_a_way_out_is_a_restriction() {
+    fn a_gateway_without_outbound_access_is_a_restriction() {
         let of = |gateway| restrictions(&Value::Null, &Value::Null, &gateway).concat();
         let masquerade =
             |it| json!({"Options": {"com.docker.network.bridge.enable_ip_masquerade": it}});
@@ -186,5 +219,25 @@ mod tests {
             ["outbound"; 2]
         );
         assert_eq!([Value::Null, masquerade("true")].map(of), [""; 2]);
+    }
+
+    #[test]
+    fn only_defaults_that_netd_does_not_match_are_named() {
+        let of = |driver, runtime, settings| {
+            let info = json!({"LoggingDriver": driver, "DefaultRuntime": runtime});
+            defaults(
+                &info,
+                &settings,
+                "journald",
+                Some(Path::new("/usr/bin/runsc")),
+            )
+            .join(" ")
+        };
+        assert_eq!(of("local", "runc", json!({"dns": [], "init": false})), "");
+        assert_eq!(of("journald", "runsc", Value::Null), "");
+        assert_eq!(
+            of("gelf", "nvidia", json!({"dns": ["192.0.2.1"], "mtu": 1400})),
+            "dns log-driver default-runtime"
+        );
     }
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use self::contents::stated_addresses;
 pub(super) use self::contents::{peers, replaced_configs};
 use super::Remarks;
-use crate::data::{binds, has_volumes_by_slot, host_paths, locate, names};
+use crate::data::{binds, has_volumes_by_slot, host_paths, locate, names, reaches};
 use crate::journal::Member;
 use crate::objects::{MountPoint, Object, items, list, text};
 use crate::session::Options;
@@ -237,28 +237,25 @@ impl Check<'_> {
             {
                 self.remarks.object(self.options, "labels", format!("it is placed by the label {key}, which differs on {name} in netd: see `netctl node update`"));
             }
-            if theirs.spec["Availability"] == "pause"
-                && survey.tasks(&service.id).any(|it| it.0.node.name == *name)
-            {
+            let availability = text(&theirs.spec["Availability"]);
+            let has_task = survey.tasks(&service.id).any(|it| it.0.node.name == *name);
+            if availability == "pause" && has_task {
                 self.remarks.object(self.options, name, format!("{name} is paused in the swarm, which could not start it again after a failed move: make it active"));
             }
-            // Otherwise `prepare` copies the drain.
-            if theirs.spec["Availability"] == "drain"
+            // `prepare` copies a drain while netd has no services.
+            if (availability == "pause" && !has_task
+                || availability == "drain" && !survey.own.is_empty())
                 && json!(machine.node.spec.availability) == "active"
-                && !survey.own.is_empty()
                 && self.member.nodes.is_empty()
                 && spec::allows(&service.spec, theirs)
             {
-                self.remarks.object(self.options, "drains", format!("{name} is drained only in the swarm, and would get its tasks: run `netctl node update --availability drain {name}`"));
+                self.remarks.object(self.options, "drains", format!("{name} takes no tasks only in the swarm, and would get its tasks: run `netctl node update --availability {availability} {name}`"));
             }
             let is_bound = spec::is_global(&service.spec)
                 || spec::constraints(&service.spec).next().is_some()
                 || !self.member.nodes.is_empty()
                 || !self.member.volumes.is_empty();
-            if is_bound
-                && json!(machine.node.spec.availability) != "active"
-                && survey.tasks(&service.id).any(|it| it.0.node.name == *name)
-            {
+            if is_bound && json!(machine.node.spec.availability) != "active" && has_task {
                 self.remarks.object(
                     self.options,
                     name,
@@ -488,9 +485,8 @@ impl Check<'_> {
         let volumes = Vec::from_iter(
             copies.filter_map(|it| survey.machine(&it.node).ok()?.volume(&it.source)),
         );
-        for (reader, path) in of_services.chain(of_containers).filter(|it| it.1.len() > 1) {
-            let is_reached = |it: &Path| it.starts_with(&path) || Path::new(&path).starts_with(it);
-            if volumes.iter().any(|it| is_reached(&it.mountpoint)) {
+        for (reader, path) in of_services.chain(of_containers) {
+            if volumes.iter().any(|it| reaches(&path, &it.mountpoint)) {
                 self.remarks.object(
                     self.options,
                     reader,

@@ -120,11 +120,17 @@ pub(crate) async fn create(
 ) -> Result<FloatingAddress, Refusal> {
     let (agent, spec) = (agent.clone(), spec.clone());
     to_the_end(async move {
-        let mut was_held = false;
-        match create_or_undo(&agent, &spec, &mut was_held).await {
-            // If gossip is late, two nodes take it at once, and one finds the other on the link.
-            Err(_) if was_held => create_or_undo(&agent, &spec, &mut was_held).await,
-            other => other,
+        let mut creation = create_or_undo(&agent, &spec).await?;
+        // If gossip is late, two nodes take it at once, and one finds the other on the link.
+        if matches!(creation, Creation::Undone { was_held: true, .. }) {
+            creation = create_or_undo(&agent, &spec).await?;
+        }
+        match creation {
+            Creation::Done(address) => Ok(*address),
+            Creation::Undone { owner, .. } => Err(Refusal::InUse(format!(
+                "address {} is in use by {owner}: choose a free one",
+                spec.address
+            ))),
         }
     })
     .await
@@ -234,12 +240,16 @@ async fn to_the_end(
     ended.map_err(|error| Refusal::Failed(error.to_string()))?
 }
 
-/// Sets `was_held` if it refuses the address as in use although a node holds it.
-async fn create_or_undo(
-    agent: &ThisNode,
-    spec: &AddressSpec,
-    was_held: &mut bool,
-) -> Result<FloatingAddress, Refusal> {
+enum Creation {
+    Done(Box<FloatingAddress>),
+    /// The machine `owner` answers for the address. If a node has held it meanwhile, it may be that one.
+    Undone {
+        owner: String,
+        was_held: bool,
+    },
+}
+
+async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Creation, Refusal> {
     let (manager, address) = (agent.manager()?, spec.address);
     let constraints = spec.constraints.iter().map(|it| it.parse());
     let constraints = constraints.collect::<Result<_, model::spec::BadConstraint>>();
@@ -277,15 +287,15 @@ async fn create_or_undo(
     };
     if let Some(owner) = claims.conflict().or(other.as_deref()) {
         let held = Claims::wait(agent, address, |it| it.holders().next().is_some());
-        *was_held = timeout(CLAIM_DELAY, held).await.is_ok();
+        let was_held = timeout(CLAIM_DELAY, held).await.is_ok();
         withdraw(agent, address).await?;
-        let text = format!("address {address} is in use by {owner}: choose a free one");
-        return Err(Refusal::InUse(text));
+        let owner = owner.to_owned();
+        return Ok(Creation::Undone { owner, was_held });
     }
     let warning = format!(
         "another machine answers pings to {address}, and nodes do not reach it any more: unless that is intended, run `netctl address rm {address}`"
     );
-    claims.confirm(FloatingAddress {
+    let created = claims.confirm(FloatingAddress {
         warnings: [
             Vec::from_iter(is_in_use.then_some(warning)),
             Vec::from_iter(claims.unequal_settings()),
@@ -293,7 +303,8 @@ async fn create_or_undo(
         ]
         .concat(),
         ..wire(address, &stored, &claims)
-    })
+    })?;
+    Ok(Creation::Done(created.into()))
 }
 
 /// The machine that answers for an address, in words.
