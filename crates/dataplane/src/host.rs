@@ -18,7 +18,11 @@ pub(crate) fn set(record: &mut Record, key: &str, value: &str) -> Result<(), Cha
         dependent,
     };
     record.save_written(key, written)?;
-    Ok(sysctl::write(key, value)?)
+    match sysctl::write(key, value) {
+        // Its interface has gone meanwhile.
+        Err(_) if sysctl::read(key)?.is_none() => Ok(()),
+        written => Ok(written?),
+    }
 }
 
 /// Restores a recorded sysctl and deletes its record.

@@ -192,7 +192,7 @@ impl Migration {
         let Err(error) = moved else {
             if group.services.values().any(|it| it.image.is_some()) {
                 (self.report)(format!(
-                    "{}: its images are copies: from now on, build or load them in netd, and deploy or update with --image",
+                    "{}: its images are copies: from now on, build or load them in netd, and use `stack deploy --pull` or `service update --image`",
                     group.name()
                 ));
             }

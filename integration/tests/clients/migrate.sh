@@ -176,7 +176,7 @@ migrate move db --ignore unnamed >&2
 grep -r audited swarm/n2/moved-logs >&2
 prints '1 1' sorted inside db cat /data/file /data/unnamed/file
 inside db sh -c 'echo 2 | tee /data/file /data/unnamed/file' >/dev/null
-refuses 'cannot leave (db)' docker node update --availability drain n2
+refuses 'db would have no node*--constraint-rm' docker node update --availability drain n2
 refuses 'db would have no node' update db --constraint-add node.role==manager
 refuses 'db would have no node' docker node update --label-rm disk n2
 netctl node update --label-add disk=fast n1 >/dev/null
@@ -464,7 +464,7 @@ migrate move same >&2
 refuses 'No such image' docker image inspect 127.0.0.1:1/same:1
 task=$(running same_app '{{.ID}}')
 sed 's/cap_drop: .*/privileged: true/' same.yml >other.yml
-refuses 'same_app is from Docker*Nothing has changed' netctl stack deploy -c other.yml same
+refuses 'of same_app: by your edit*Nothing has changed' netctl stack deploy -c other.yml same
 netctl stack deploy -c same.yml same >&2
 prints "$task" running same_app '{{.ID}}'
 migrate back same >&2

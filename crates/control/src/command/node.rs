@@ -141,15 +141,6 @@ pub fn update_node(
         check_demotion(draft, &node)?;
     }
     check_version(&*node, version)?;
-    if spec.availability == model::spec::Availability::Drain {
-        let services = crate::volumes::directories::tied_to(draft, id);
-        if node.is_present() && node.spec.availability != spec.availability && !services.is_empty()
-        {
-            let node = draft.node_name(id);
-            return Err(super::VolumeRefusal::Tied { node, services }.into());
-        }
-        super::volume::forget_failures(draft, id);
-    }
     let next = Node {
         role: spec.role,
         spec: spec.clone(),
@@ -160,6 +151,15 @@ pub fn update_node(
         .filter_map(|it| draft.get::<Service>(it.service));
     for service in services {
         super::takeover::check_pins(draft, &service.spec, Some(&next))?;
+    }
+    if spec.availability == model::spec::Availability::Drain {
+        let services = crate::volumes::directories::tied_to(draft, id);
+        if node.is_present() && node.spec.availability != spec.availability && !services.is_empty()
+        {
+            let node = draft.node_name(id);
+            return Err(super::VolumeRefusal::Tied { node, services }.into());
+        }
+        super::volume::forget_failures(draft, id);
     }
     super::edge::ports::admit_changed(draft, &node, &next);
     draft.change(id, |node: &mut Node| node.spec = spec);

@@ -215,7 +215,7 @@ impl Check<'_> {
         let added = list(spec::added_constraints(self.service, survey, &self.member));
         if !added.is_empty() && !self.member.is_loose {
             self.note(format!(
-                "it stays with its files by the constraint {added}, which deploys keep; if other nodes have them too, `--constraint-rm` lets it fail over again"
+                "it stays with its files by the constraint {added}, which deploys keep; if other nodes have them too, or they are in volumes that get an owner, `--constraint-rm` lets it leave"
             ));
         } else if !added.is_empty()
             && (survey.is_on_host(self.service)

@@ -122,7 +122,7 @@ pub(super) fn moved_tag(agent: &Handle, image: &str) -> Option<String> {
     let (tag, digest) = image.split_once('@')?;
     let loaded = agent.images.try_pin(&tag.parse().ok()?)?.digest()?;
     (loaded.to_string() != digest).then(|| {
-        format!("the service keeps another image than {tag}: update it with --image {tag}")
+        format!("the service keeps another image than {tag}: update it with --image {tag}, or use `netctl stack deploy --pull`")
     })
 }
 

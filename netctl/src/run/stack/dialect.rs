@@ -60,9 +60,9 @@ pub(super) fn check(
             continue;
         }
         let text = format!(
-            "{} is from Docker's client, which reads files by other rules, and this changes its {}",
-            change.name,
-            paths.join(", ")
+            "this changes {} of {}: by your edit, or since Docker's client, which has deployed it, reads files by other rules",
+            paths.join(", "),
+            change.name
         );
         if deployed
             .labels
