@@ -10,10 +10,11 @@ use std::time::Duration;
 use api::{NodeApi as _, Resource};
 use model::steering::Handover;
 
-use crate::data::{idle_copies, other_copies, stop_order};
+use crate::data::{idle_copies, other_copies};
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::{service_of_task, text};
+use crate::order::stop_order;
 use crate::plan::{groups, select};
 use crate::room::start_order;
 use crate::session::Migration;

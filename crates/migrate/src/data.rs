@@ -51,11 +51,6 @@ pub(crate) fn binds(spec: &Value) -> impl Iterator<Item = &Value> {
     spec::mounts(spec).filter(move |it| it["Type"] == "bind" && !is_of_system(text(&it["Source"])))
 }
 
-/// Whether a bind has files of the volume in this directory. One of the root is taken for a monitor's.
-pub(crate) fn reaches(bind: &str, volume: &Path) -> bool {
-    bind.len() > 1 && (volume.starts_with(bind) || Path::new(bind).starts_with(volume))
-}
-
 /// The paths that a node needs for a new task of a service. A running one outlives their removal.
 pub(crate) fn needed_paths(spec: &Value, machine: &Machine) -> Vec<String> {
     let devices = spec::named_volumes(spec)
@@ -194,27 +189,6 @@ pub(crate) fn idle_copies(group: &Group, survey: &Survey) -> Vec<String> {
         idle.extend(left.map(|it| format!("the swarm has put no task of {name} on {it}, which has files of it: run `docker service update --force {name}`")));
     }
     idle
-}
-
-/// The parts of a group in the order of their stops: a client may still write when it gets its signal. Services without
-/// data are first, and those with data that serve only their networks last.
-pub(crate) fn stop_order(group: &Group, survey: &Survey) -> Vec<Group> {
-    let rank = |member: &Member| {
-        let service = survey.service(&member.id)?;
-        let has_data =
-            !member.volumes.is_empty() || binds(&service.spec).any(|it| it["ReadOnly"] != true);
-        has_data
-            .then(|| !member.listeners.is_empty() && items(&service.endpoint["Ports"]).is_empty())
-    };
-    let part = |wanted| {
-        let mut part = group.clone();
-        part.services.retain(|_, it| rank(it) == wanted);
-        (!part.services.is_empty()).then_some(part)
-    };
-    [None, Some(false), Some(true)]
-        .into_iter()
-        .filter_map(part)
-        .collect()
 }
 
 /// The directories of the host that a service has: by binds, and by volumes with `o=bind`.

@@ -110,6 +110,9 @@ impl Migration {
             ..Remarks::default()
         };
         for group in groups(survey, journal) {
+            for reason in crate::guards::late_files(&group, survey) {
+                remarks.object(&self.options, "files", reason);
+            }
             for name in changed(&group, survey) {
                 remarks.object(&self.options, name, lost_change(name));
             }

@@ -1,6 +1,7 @@
 //! Volumes of dockerd that cannot be mounted. Without them, a deploy to the swarm would start a moved database with empty or old files.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use api::cluster::Node;
 use serde_json::{Value, json};
@@ -32,6 +33,18 @@ pub(crate) fn gaps(group: &Group, survey: &Survey) -> Vec<String> {
         ))
     });
     gaps.collect()
+}
+
+/// A sentence for each guard of a group whose directory something has filled.
+pub(crate) fn late_files(group: &Group, survey: &Survey) -> Vec<String> {
+    let filled = survey.members().flat_map(|(_, machine)| {
+        let guards = names(group).into_iter().filter_map(|it| machine.volume(it));
+        guards.filter(|it| it.has_late_files).map(|it| format!(
+            "{}: something still writes to {}, and netd lacks those files: point it at netd's volume, and move them there",
+            machine.node.name, it.mountpoint.display()
+        ))
+    });
+    filled.collect()
 }
 
 impl Container {
@@ -81,7 +94,20 @@ impl Migration {
     async fn create_guard(&self, node: &Node, name: &str) -> Result<()> {
         let spec = json!({"Name": name, "DriverOpts": {"type": "none", "o": "bind", "device": Volume::GUARD}});
         let created = self.dockerd::<Value>(node, Call::post("/volumes/create", spec));
-        created.await.map(drop)
+        created.await?;
+        self.vacate(node, name).await
+    }
+
+    async fn vacate(&self, node: &Node, guard: &str) -> Result<()> {
+        let place: Option<PathBuf> = self.on(node, Step::Vacate(guard.to_owned())).await?;
+        if let Some(place) = place {
+            (self.report)(format!(
+                "{}: the files that were written to dockerd's directory of {guard} after the move are now in {}",
+                node.name,
+                place.display()
+            ));
+        }
+        Ok(())
     }
 
     /// Removes a volume without files, and the containers that have it.
@@ -126,6 +152,7 @@ impl Migration {
                     .containers
                     .iter()
                     .filter(|it| it.volumes().any(|it| it.name == *name));
+                self.vacate(&machine.node, name).await?;
                 self.remove_with(&machine.node, name, &Vec::from_iter(users))
                     .await?;
             }

@@ -98,6 +98,9 @@ pub(crate) struct Member {
     /// Those on 127.0.0.1. In a task of netd, `localhost` is `::1` too.
     #[serde(default)]
     pub(crate) local_listeners: BTreeSet<u16>,
+    /// The services of its group of which it is known to be a client.
+    #[serde(default)]
+    pub(crate) servers: BTreeSet<String>,
     /// The name by which netd finds its image, if that is another.
     pub(crate) image: Option<String>,
     /// The ID of the image that its tasks have run in the swarm.
@@ -218,6 +221,15 @@ impl Journal {
             .retain(|id, _| phase == Phase::Swarm || !group.has(id));
         self.groups
             .retain(|it| !it.services.values().any(|it| group.has(&it.id)));
+        // A service that both clusters had lost has come again. The earlier record only keeps its volumes.
+        for earlier in &mut self.groups {
+            for name in group.services.keys() {
+                if let Some(member) = earlier.services.remove(name) {
+                    let former = format!("{name} ({})", member.id);
+                    earlier.services.insert(former, member);
+                }
+            }
+        }
         self.groups
             .extend((phase != Phase::Swarm).then(|| group.clone()));
         self.write(netd).await

@@ -28,6 +28,7 @@ mod losses;
 #[cfg(target_os = "linux")]
 mod node;
 mod objects;
+mod order;
 mod plan;
 mod prepare;
 mod room;

@@ -13,7 +13,7 @@ use crate::survey::Survey;
 use crate::switch::Side;
 
 impl Migration {
-    /// Records the ports that all of the swarm's tasks of a service have.
+    /// Records the ports that all of the swarm's tasks of a service have, and its servers.
     pub(crate) async fn note_listeners(&self, survey: &Survey, group: &mut Group) -> Result<()> {
         let all = self
             .listeners(Side::Swarm(survey.manager()), survey)
@@ -40,6 +40,7 @@ impl Migration {
             member.listeners = common.filter(|_| is_known).unwrap_or_default();
             member.local_listeners = local.filter(|_| is_known).unwrap_or_default();
         }
+        crate::order::note_servers(survey, &all, group);
         Ok(())
     }
 

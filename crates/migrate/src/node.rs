@@ -6,6 +6,7 @@ mod files;
 mod firewall;
 mod raft;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -19,7 +20,7 @@ use crate::error::{Error, Result, found};
 use crate::holders::hold_volume;
 use crate::objects::{Container, Volume, items, text};
 use crate::spec::MOVED;
-use crate::step::{Request, Step};
+use crate::step::{Request, Spellings, Step};
 
 /// Held while files move: the step of a killed client may still run when the next client repeats it.
 static MOVING: Mutex<()> = Mutex::const_new(());
@@ -56,7 +57,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         Step::Secrets => {
             let key: Value = Call::get("/swarm/unlockkey").to(&node.dockerd).await?;
             json!(
-                blocking(node.swarm_directory().await?, move |it| raft::read(
+                blocking(node.directory("swarm").await?, move |it| raft::read(
                     it,
                     text(&key["UnlockKey"])
                 ))
@@ -82,6 +83,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             };
             json!(blocking("/".into(), missing).await?)
         }
+        Step::Respell(paths) => json!(node.respell(paths).await?),
         Step::ProxiedPorts(it) => {
             let ports = move |proc: &Path| containers::proxied_ports(proc, &it);
             json!(blocking("/proc".into(), ports).await?)
@@ -95,9 +97,10 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         Step::Hide(name) => json!(node.rename_unused(&name, files::hide).await?),
         Step::Reveal(name) => json!(node.rename_unused(&name, files::reveal).await?),
         Step::Outdate(name) => json!(node.rename_unused(&name, files::outdate).await?),
+        Step::Vacate(name) => json!(node.vacate(&name).await?),
         Step::SaveSwarm => {
             let (swarm, archive) = (
-                node.swarm_directory().await?,
+                node.directory("swarm").await?,
                 netd.host().await?.state_dir.join("swarm.tar"),
             );
             blocking(archive.clone(), move |it| files::archive(&swarm, it)).await?;
@@ -113,9 +116,34 @@ struct Daemons<'a> {
 }
 
 impl Daemons<'_> {
-    async fn swarm_directory(&self) -> Result<PathBuf> {
+    /// A path in dockerd's directory.
+    async fn directory(&self, name: &str) -> Result<PathBuf> {
         let info: Value = Call::get("/info").to(&self.dockerd).await?;
-        Ok(Path::new(text(&info["DockerRootDir"])).join("swarm"))
+        Ok(Path::new(text(&info["DockerRootDir"])).join(name))
+    }
+
+    async fn respell(&self, paths: BTreeSet<String>) -> Result<Spellings> {
+        let own = self.netd.host().await?.state_dir.join("volumes");
+        blocking(self.directory("volumes").await?, move |theirs| {
+            let all = paths.into_iter().map(|path| {
+                let found = [theirs, &own].map(|it| files::respell(path.as_ref(), it));
+                let others = found.into_iter().flatten().filter(|it| *it != path);
+                let others = BTreeSet::from_iter(others);
+                (path, others)
+            });
+            Ok(all.filter(|it| !it.1.is_empty()).collect())
+        })
+        .await
+    }
+
+    async fn vacate(&self, name: &str) -> Result<Option<PathBuf>> {
+        let _moving = MOVING.lock().await;
+        let volume = Call::get(format!("/volumes/{name}"));
+        let Some(guard) = found(volume.to(&self.dockerd).await)?.filter(Volume::is_guard) else {
+            return Ok(None);
+        };
+        let place = self.directory("moved-files").await?.join(name);
+        blocking(guard.mountpoint, move |it| files::vacate(it, &place)).await
     }
 
     async fn pull(&self, image: &ImagePull) -> Result<Option<String>> {

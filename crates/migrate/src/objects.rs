@@ -39,6 +39,11 @@ impl Object {
             .unwrap_or(self.name())
     }
 
+    /// Of a secret or config.
+    pub(crate) fn is_template(&self) -> bool {
+        self.spec["Templating"].is_object()
+    }
+
     /// The path of a request that gives it another spec.
     pub(crate) fn update_path(&self, kind: &str) -> String {
         format!(
@@ -121,6 +126,8 @@ pub(crate) struct Volume {
     pub(crate) has_files: bool,
     /// Whether a move has set files aside as `_data.unused`.
     pub(crate) has_unused_files: bool,
+    /// Whether it is a guard, and something has put files into its directory.
+    pub(crate) has_late_files: bool,
     /// Whether a move has left nothing in its directory.
     pub(crate) is_vacated: bool,
     /// The target, if its directory is a symbolic link.

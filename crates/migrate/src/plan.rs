@@ -10,10 +10,12 @@ use api::NodeApi as _;
 use serde::Serialize;
 use serde_json::Value;
 
-pub(crate) use self::networks::network_conflict;
+pub(crate) use self::networks::{network_conflict, subnets};
+pub(crate) use self::services::stated_texts;
 use crate::data::{foreign_users, locate, needed_paths, stray_volumes};
 use crate::engine::Call;
 use crate::error::{Error, Result};
+use crate::guards::{gaps, late_files};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::{Object, items, list, text};
 use crate::session::{Migration, Options};
@@ -392,9 +394,8 @@ impl Migration {
             plan.remarks
                 .notes
                 .extend(removed(group, survey).map(|it| it.1));
-            plan.remarks
-                .notes
-                .extend(crate::guards::gaps(group, survey));
+            plan.remarks.notes.extend(gaps(group, survey));
+            plan.remarks.notes.extend(late_files(group, survey));
             let revived = list(revived(group, survey).map(Object::name));
             if !revived.is_empty() {
                 plan.remarks.notes.insert(format!("something has started {revived} in the swarm again: point it at netd; `move` stops them, and copies none of its changes"));

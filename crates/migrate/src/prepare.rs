@@ -302,16 +302,20 @@ impl Migration {
                 .await
                 .map(drop);
         };
+        let outdated = Error::blocked(format!(
+            "{kind} {} has other data in netd: remove the outdated one",
+            own.name()
+        ));
+        if own.is_template() != spec["Templating"].is_object() {
+            return Err(outdated);
+        }
         // No API shows a secret, but an update with other data is refused.
         spec["Labels"] = own.spec["Labels"].clone();
         match Call::post(own.update_path(&format!("{kind}s")), spec)
             .to::<Value>(&self.netd)
             .await
         {
-            Err(error) if error.status() == Some(400) => Err(Error::blocked(format!(
-                "{kind} {} has other data in netd: remove the outdated one",
-                own.name()
-            ))),
+            Err(error) if error.status() == Some(400) => Err(outdated),
             other => other.map(drop),
         }
     }

@@ -1,7 +1,7 @@
 //! The requests that netctl sends to single nodes, and their answers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,8 @@ pub(crate) enum Step {
     Declare(api::VolumeSpec),
     /// Returns those of these paths that do not exist.
     Missing(Vec<String>),
+    /// Returns those of these paths that lead by links or mounts to the volumes of a daemon, each with its spellings there.
+    Respell(BTreeSet<String>),
     /// Returns the ports of a container that IPv6 clients reach only by dockerd's proxy.
     ProxiedPorts(Box<Container>),
     /// Returns the places at which one mount of a container covers another.
@@ -75,11 +77,16 @@ pub(crate) enum Step {
     Reveal(String),
     /// Sets those files aside for good.
     Outdate(String),
+    /// Takes its directory from a guard, so that writes to the old path fail. Returns the new place of its files, if it has any.
+    Vacate(String),
     /// Saves a manager's directory of the swarm; returns the path of the archive.
     SaveSwarm,
     /// Ends dockerd for good, and restarts netd; returns whether systemd has done so.
     RetireDockerd,
 }
+
+/// Paths, each with others that lead to the same files.
+pub(crate) type Spellings = BTreeMap<String, BTreeSet<String>>;
 
 /// The state of dockerd on a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -131,7 +138,7 @@ pub(crate) struct Listener {
     /// On 127.0.0.1.
     pub(crate) local_ports: BTreeSet<u16>,
     /// The other ends of its open and recent connections.
-    pub(crate) peers: BTreeSet<IpAddr>,
+    pub(crate) peers: BTreeSet<SocketAddr>,
 }
 
 /// The objects of a dockerd that must get no twin in netd.

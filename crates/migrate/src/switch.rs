@@ -11,11 +11,11 @@ use model::steering::Handover;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::data::stop_order;
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::Group;
 use crate::objects::{Container, Object, items, text};
+use crate::order::stop_order;
 use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;

@@ -47,7 +47,42 @@ netctl service rollback cache >&2
 create backup --replicas 0 --mount "type=bind,src=$PWD/n1/volumes,dst=/all,readonly" web:1
 refuses 'backup binds*no longer find the volumes of cache' migrate back cache
 netctl service rm backup >&2
-migrate back cache >&2
+
+# Writes to the old path fail, and no return deletes those that make the directory again.
+old=$PWD/swarm/n1/volumes/cache/_data
+refuses 'No such file' touch "$old/late"
+mkdir "$old" && echo late >"$old/late"
+prints '*something still writes to*' migrate status
+refuses 'something still writes to*--ignore files' migrate back cache
+migrate back cache --ignore files >&2
+prints late cat swarm/n1/moved-files/cache/_data.old-1/late
+ln -s "$PWD/swarm/n1" docker-link
+start sftp --replicas 0 --mount "type=bind,src=$PWD/docker-link/volumes/cache,dst=/files" web:1
+refuses 'sftp binds*would no longer find' migrate move cache
+swarm service rm sftp >/dev/null
+
+# A copy is outdated if only the original is a template. A service that has been lost in both clusters may come again.
+for kind in config secret; do
+    echo '{{.Service.Name}}' | swarm $kind create --template-driver golang named - >/dev/null
+    echo '{{.Service.Name}}' | docker $kind create named - >/dev/null
+    start again --replicas 0 "--$kind" named web:1
+    refuses "$kind named has other data" migrate move again
+    docker $kind rm named >/dev/null
+    migrate move again >&2
+    [[ $kind == secret ]] || { swarm service rm again && docker service rm again; } >/dev/null
+done
+migrate back again >&2
+
+# A server with a published port outlasts a client without one.
+swarm network create -d overlay rows >/dev/null
+common=(--network rows --endpoint-mode dnsrr --stop-signal TERM)
+start store "${common[@]}" -p mode=host,target=5432,published=5432 --mount src=store,dst=/data web:1 \
+    sh -c 'trap "exit 0" TERM; nc -ll -p 5432 -e sh -c "head -1 >>/data/rows" & wait'
+start writer "${common[@]}" --mount src=writer,dst=/data web:1 \
+    sh -c 'trap "echo last | nc -w 5 store 5432; exit 0" TERM; httpd -p 80; sleep 999 & wait'
+eventually in_swarm writer sh -c 'nc -w 1 store 5432 </dev/null && netstat -ltn | grep :80'
+eventually migrate move store writer
+prints last inside store cat /data/rows
 
 # The swarm enforces no list that it stores, and knows no encryption of a whole cluster.
 swarm network create -d overlay -o netd.allow.from=api listed >/dev/null

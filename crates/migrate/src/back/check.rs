@@ -38,6 +38,9 @@ impl Migration {
                 for reason in survey.absences() {
                     remarks.object(&self.options, "nodes", reason);
                 }
+                for reason in crate::guards::late_files(group, survey) {
+                    remarks.object(&self.options, "files", reason);
+                }
                 self.check_changes(survey, group, &mut remarks).await?;
                 self.check_neighbours(survey, group, all, &mut remarks)
                     .await?;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::NodeApi as _;
 
-use crate::data::{binds, has_volumes_by_slot, locate, names, reaches};
+use crate::data::{binds, has_volumes_by_slot, locate, names};
 use crate::error::{Error, Result};
 use crate::journal::{Group, Member, Phase, VolumeCopy};
 use crate::objects::{Object, list, text};
@@ -159,7 +159,7 @@ impl Migration {
             for path in binds(&other.spec).map(|it| text(&it["Source"])) {
                 if volumes
                     .iter()
-                    .any(|it| reaches(path, it.mountpoint.as_ref()))
+                    .any(|it| survey.reaches(path, it.mountpoint.as_ref()))
                 {
                     let name = other.name();
                     remarks.object(

@@ -66,7 +66,7 @@ pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
                 .flatten()
                 .filter(|it| all.iter().all(|own| own.port() != it.0.port()));
             Listener {
-                peers: outgoing.map(|it| it.1.ip()).collect(),
+                peers: outgoing.map(|it| it.1).collect(),
                 task,
                 is_in_netd,
                 ports: ports(&|it| it.is_unspecified()),

@@ -60,6 +60,9 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
                 volume.copy_bytes = files::crosses_mounts(&volume.mountpoint, &own)
                     .then(|| files::size(&volume.mountpoint));
             }
+            for guard in volumes.iter_mut().filter(|it| it.is_guard()) {
+                guard.has_late_files = files::has_files(&guard.mountpoint)?;
+            }
             let free = |it| rustix::fs::statvfs(it).map(|it| it.f_bavail * it.f_frsize);
             let separate = free(&theirs)
                 .ok()

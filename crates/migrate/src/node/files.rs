@@ -99,6 +99,33 @@ pub(super) fn give(
     Ok(aside)
 }
 
+/// Removes `data` if it is empty, or else moves it into `place`, and returns its new path.
+pub(super) fn vacate(data: &Path, place: &Path) -> io::Result<Option<PathBuf>> {
+    match fs::remove_dir(data) {
+        Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {}
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        removed => return removed.map(|()| None),
+    }
+    fs::create_dir_all(place)?;
+    let target = old_name(&place.join("_data"))?;
+    transfer(data, &target).map(|()| Some(target))
+}
+
+/// `path` as it is written from the deepest directory that it shares with `directory`, by links or by bind mounts.
+pub(super) fn respell(path: &Path, directory: &Path) -> Option<String> {
+    let identity = |it: &Path| fs::metadata(it).map(|it| (it.dev(), it.ino())).ok();
+    let real = path.canonicalize().ok()?;
+    let spelling = real.ancestors().find_map(|above| {
+        let wanted = identity(above)?;
+        let shared = directory
+            .ancestors()
+            .find(|it| identity(it) == Some(wanted))?;
+        let below = real.strip_prefix(above).ok()?;
+        Some(PathBuf::from_iter(shared.iter().chain(below)))
+    });
+    spelling?.into_os_string().into_string().ok()
+}
+
 /// Renames `_data` to `_data.unused`, unless that has happened.
 pub(super) fn hide(data: &Path) -> io::Result<()> {
     rename_once(data, &unused(data))
@@ -126,11 +153,15 @@ fn rename_once(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn set_aside(directory: &Path) -> io::Result<PathBuf> {
+fn old_name(directory: &Path) -> io::Result<PathBuf> {
     let mut names = (1..u32::MAX).map(|it| directory.with_extension(format!("old-{it}")));
-    let name = names
+    Ok(names
         .find(|it| !it.exists())
-        .ok_or(ErrorKind::AlreadyExists)?;
+        .ok_or(ErrorKind::AlreadyExists)?)
+}
+
+fn set_aside(directory: &Path) -> io::Result<PathBuf> {
+    let name = old_name(directory)?;
     rename(directory, &name).map(|()| name)
 }
 

@@ -11,7 +11,7 @@ use crate::objects::{items, text};
 use crate::session::Options;
 use crate::survey::Survey;
 
-fn subnets(network: &Value) -> Vec<IpNetwork> {
+pub(crate) fn subnets(network: &Value) -> Vec<IpNetwork> {
     let all = items(&network["IPAM"]["Config"]).iter();
     Vec::from_iter(all.filter_map(|it| text(&it["Subnet"]).parse().ok()))
 }

@@ -5,15 +5,15 @@ mod templates;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::path::Path;
 
 use api::cluster::NetworkSpec;
 use serde_json::{Value, json};
 
 use self::contents::stated_addresses;
+pub(crate) use self::contents::stated_texts;
 pub(super) use self::contents::{peers, replaced_configs};
 use super::Remarks;
-use crate::data::{binds, has_volumes_by_slot, host_paths, locate, names, reaches};
+use crate::data::{binds, has_volumes_by_slot, host_paths, locate, names};
 use crate::journal::Member;
 use crate::objects::{MountPoint, Object, items, list, text};
 use crate::session::Options;
@@ -343,9 +343,10 @@ impl Check<'_> {
             self.remarks.object(self.options, "slots", "the swarm cannot place a slot with its volume: a failed move can only be repeated, and `back` needs all volumes on one node".to_owned());
         }
         let is_dockers = |path: &str| {
-            survey
+            let mut roots = survey
                 .members()
-                .any(|(_, it)| Path::new(path).starts_with(text(&it.facts.info["DockerRootDir"])))
+                .map(|it| text(&it.1.facts.info["DockerRootDir"]));
+            roots.any(|root| survey.paths_of(path).any(|it| it.starts_with(root)))
         };
         for path in host_paths(&service.spec, survey)
             .iter()
@@ -486,7 +487,10 @@ impl Check<'_> {
             copies.filter_map(|it| survey.machine(&it.node).ok()?.volume(&it.source)),
         );
         for (reader, path) in of_services.chain(of_containers) {
-            if volumes.iter().any(|it| reaches(&path, &it.mountpoint)) {
+            if volumes
+                .iter()
+                .any(|it| survey.reaches(&path, &it.mountpoint))
+            {
                 self.remarks.object(
                     self.options,
                     reader,

@@ -1,7 +1,7 @@
 //! The contents of a service's configs and variables.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use super::templates::{config_texts, used};
 use crate::objects::{Object, items, service_of_task, text};
@@ -9,16 +9,21 @@ use crate::spec;
 use crate::step::Listener;
 use crate::survey::Survey;
 
-/// The IPv4 addresses in its spec and its configs. One that ends with 0 is taken for a prefix.
-pub(super) fn stated_addresses(service: &Object, survey: &Survey) -> BTreeSet<IpAddr> {
+/// The parts of its spec and its configs that may name servers, one in each line.
+pub(crate) fn stated_texts(service: &Object, survey: &Survey) -> String {
     let container = spec::container(&service.spec);
     let configs = config_texts(used(service, "Config", &survey.configs));
     let lists = ["Hosts", "Env", "Command", "Args"].map(|it| &container[it]);
     let lists = lists
         .into_iter()
         .chain([&container["DNSConfig"]["Nameservers"]]);
-    let texts = lists.flat_map(items).map(text).chain([&*configs]);
-    let words = texts.flat_map(|it| it.split(|it: char| !it.is_ascii_digit() && it != '.'));
+    Vec::from_iter(lists.flat_map(items).map(text).chain([&*configs])).join("\n")
+}
+
+/// The IPv4 addresses in those. One that ends with 0 is taken for a prefix.
+pub(super) fn stated_addresses(service: &Object, survey: &Survey) -> BTreeSet<IpAddr> {
+    let texts = stated_texts(service, survey);
+    let words = texts.split(|it: char| !it.is_ascii_digit() && it != '.');
     words
         .filter(|it| !it.ends_with(".0"))
         .filter_map(|it| it.parse().ok())
@@ -37,7 +42,7 @@ pub(in crate::plan) fn peers(
     let own = all
         .iter()
         .filter(|it| service_of_task(&it.task) == Some(service.name()));
-    let connected = own.flat_map(|it| it.peers.iter().copied());
+    let connected = own.flat_map(|it| it.peers.iter().map(SocketAddr::ip));
     connected.chain(stated_addresses(service, survey)).collect()
 }
 
@@ -48,8 +53,11 @@ pub(in crate::plan) fn replaced_configs(
     own: &[Object],
 ) -> Vec<String> {
     let is_replaced = |theirs: &&Object| {
-        own.iter()
-            .any(|it| it.name() == theirs.name() && it.spec["Data"] != theirs.spec["Data"])
+        own.iter().any(|it| {
+            it.name() == theirs.name()
+                && (it.spec["Data"] != theirs.spec["Data"]
+                    || it.is_template() != theirs.is_template())
+        })
     };
     let replaced = used(service, "Config", &survey.configs).filter(is_replaced);
     replaced

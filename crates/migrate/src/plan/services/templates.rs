@@ -40,7 +40,7 @@ impl Check<'_> {
         let stated = json!([
             container["Hostname"],
             container["Env"],
-            self.configs(is_template)
+            self.config_templates()
         ])
         .to_string();
         let reason =
@@ -61,7 +61,7 @@ impl Check<'_> {
         let spec = &self.service.spec;
         let is_by_slot = |it: &Value| it.to_string().contains(SLOT);
         let knows_slot =
-            is_by_slot(spec::container(spec)) || self.configs(is_template).contains(SLOT);
+            is_by_slot(spec::container(spec)) || self.config_templates().contains(SLOT);
         let has_files_of_node = binds(spec).any(|it| it["ReadOnly"] != true || is_by_slot(it))
             || spec::named_volumes(spec).any(|it| !is_by_slot(it));
         if spec::replicas(spec).is_none()
@@ -88,13 +88,15 @@ impl Check<'_> {
             .object(self.options, self.service.name(), reason.to_owned());
     }
 
-    fn configs(&self, is_wanted: fn(&&Object) -> bool) -> String {
-        config_texts(used(self.service, "Config", &self.survey.configs).filter(is_wanted))
+    fn config_templates(&self) -> String {
+        config_texts(
+            used(self.service, "Config", &self.survey.configs).filter(|it| it.is_template()),
+        )
     }
 
     /// The plan reads no secret.
     fn has_templated_secret(&self) -> bool {
-        used(self.service, "Secret", &self.survey.secrets).any(|it| is_template(&it))
+        used(self.service, "Secret", &self.survey.secrets).any(Object::is_template)
     }
 }
 
@@ -115,8 +117,4 @@ pub(super) fn used<'a>(
     let used = items(&spec::container(&service.spec)[format!("{kind}s")]);
     all.iter()
         .filter(move |object| used.iter().any(|it| it[format!("{kind}ID")] == object.id))
-}
-
-fn is_template(object: &&Object) -> bool {
-    object.spec["Templating"].is_object()
 }
