@@ -35,11 +35,16 @@ pub(crate) fn gaps(group: &Group, survey: &Survey) -> Vec<String> {
     gaps.collect()
 }
 
-/// A sentence for each guard of a group whose directory something has filled.
+/// A sentence for each directory of dockerd that has been filled since a group's volumes have left.
 pub(crate) fn late_files(group: &Group, survey: &Survey) -> Vec<String> {
+    let moved = group.volumes();
     let filled = survey.members().flat_map(|(_, machine)| {
-        let guards = names(group).into_iter().filter_map(|it| machine.volume(it));
-        guards.filter(|it| it.has_late_files).map(|it| format!(
+        let is_filled = |volume: &&Volume| {
+            let has_left = moved.iter().any(|it| it.source == volume.name && it.node == machine.node.name);
+            volume.has_late_files || volume.has_files && has_left && group.phase == Phase::Moved
+        };
+        let volumes = names(group).into_iter().filter_map(|it| machine.volume(it));
+        volumes.filter(is_filled).map(|it| format!(
             "{}: something still writes to {}, and netd lacks those files: point it at netd's volume, and move them there",
             machine.node.name, it.mountpoint.display()
         ))
@@ -71,6 +76,9 @@ impl Migration {
                     Vec::from_iter(containers.filter(|it| it.volumes().any(|it| it.name == *name)));
                 match machine.volume(name) {
                     None => self.create_guard(node, name).await?,
+                    Some(it) if it.is_guard() && !it.has_late_files && it.link.is_none() => {
+                        self.seal(node, name).await?
+                    }
                     // A prune spares only volumes with options.
                     Some(volume)
                         if volume.is_vacated && users.iter().all(|it| it.is_spent(group)) =>
@@ -95,11 +103,11 @@ impl Migration {
         let spec = json!({"Name": name, "DriverOpts": {"type": "none", "o": "bind", "device": Volume::GUARD}});
         let created = self.dockerd::<Value>(node, Call::post("/volumes/create", spec));
         created.await?;
-        self.vacate(node, name).await
+        self.seal(node, name).await
     }
 
-    async fn vacate(&self, node: &Node, guard: &str) -> Result<()> {
-        let place: Option<PathBuf> = self.on(node, Step::Vacate(guard.to_owned())).await?;
+    async fn seal(&self, node: &Node, guard: &str) -> Result<()> {
+        let place: Option<PathBuf> = self.on(node, Step::Seal(guard.to_owned())).await?;
         if let Some(place) = place {
             (self.report)(format!(
                 "{}: the files that were written to dockerd's directory of {guard} after the move are now in {}",
@@ -152,7 +160,7 @@ impl Migration {
                     .containers
                     .iter()
                     .filter(|it| it.volumes().any(|it| it.name == *name));
-                self.vacate(&machine.node, name).await?;
+                self.seal(&machine.node, name).await?;
                 self.remove_with(&machine.node, name, &Vec::from_iter(users))
                     .await?;
             }

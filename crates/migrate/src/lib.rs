@@ -34,6 +34,7 @@ mod prepare;
 mod room;
 mod session;
 mod spec;
+mod spellings;
 mod step;
 mod survey;
 mod switch;

@@ -20,7 +20,8 @@ use crate::error::{Error, Result, found};
 use crate::holders::hold_volume;
 use crate::objects::{Container, Volume, items, text};
 use crate::spec::MOVED;
-use crate::step::{Request, Spellings, Step};
+use crate::spellings::Spellings;
+use crate::step::{Request, Step};
 
 /// Held while files move: the step of a killed client may still run when the next client repeats it.
 static MOVING: Mutex<()> = Mutex::const_new(());
@@ -97,7 +98,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         Step::Hide(name) => json!(node.rename_unused(&name, files::hide).await?),
         Step::Reveal(name) => json!(node.rename_unused(&name, files::reveal).await?),
         Step::Outdate(name) => json!(node.rename_unused(&name, files::outdate).await?),
-        Step::Vacate(name) => json!(node.vacate(&name).await?),
+        Step::Seal(name) => json!(node.seal(&name).await?),
         Step::SaveSwarm => {
             let (swarm, archive) = (
                 node.directory("swarm").await?,
@@ -131,19 +132,19 @@ impl Daemons<'_> {
                 let others = BTreeSet::from_iter(others);
                 (path, others)
             });
-            Ok(all.filter(|it| !it.1.is_empty()).collect())
+            Ok(Spellings(all.filter(|it| !it.1.is_empty()).collect()))
         })
         .await
     }
 
-    async fn vacate(&self, name: &str) -> Result<Option<PathBuf>> {
+    async fn seal(&self, name: &str) -> Result<Option<PathBuf>> {
         let _moving = MOVING.lock().await;
         let volume = Call::get(format!("/volumes/{name}"));
         let Some(guard) = found(volume.to(&self.dockerd).await)?.filter(Volume::is_guard) else {
             return Ok(None);
         };
         let place = self.directory("moved-files").await?.join(name);
-        blocking(guard.mountpoint, move |it| files::vacate(it, &place)).await
+        blocking(guard.mountpoint, move |it| files::seal(it, &place)).await
     }
 
     async fn pull(&self, image: &ImagePull) -> Result<Option<String>> {

@@ -1,6 +1,9 @@
 //! The order in which the services of a group stop: a client may still write when it gets its signal.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use regex::Regex;
 
 use crate::data::binds;
 use crate::journal::{Group, Member};
@@ -18,8 +21,8 @@ enum Rank {
     Backend,
 }
 
-/// Records the servers of each service: those to whose ports it has connections, and those that it names. The name may also
-/// be that of a user or a database, so a connection in the other direction outweighs it.
+/// Records the servers of each service: those to whose ports it has connections, and those that it names as hosts,
+/// unless they have connections to it.
 pub(crate) fn note_servers(survey: &Survey, sockets: &[Listener], group: &mut Group) {
     let services = group.services.values().filter(|_| group.stops_first);
     let services = Vec::from_iter(services.filter_map(|it| survey.service(&it.id)));
@@ -35,8 +38,7 @@ pub(crate) fn note_servers(survey: &Survey, sockets: &[Listener], group: &mut Gr
     };
     let servers_of = |client: &Object| {
         let texts = stated_texts(client, survey);
-        let words = texts.split(|it: char| !it.is_ascii_alphanumeric() && !"-_".contains(it));
-        let words = BTreeSet::from_iter(words);
+        let words = hosts(&texts);
         let servers = services.iter().filter(|server| {
             let is_named = !ports(server).is_empty() && names(server).any(|it| words.contains(it));
             server.id != client.id
@@ -48,6 +50,17 @@ pub(crate) fn note_servers(survey: &Survey, sockets: &[Listener], group: &mut Gr
     for (name, member) in &mut group.services {
         member.servers = all.remove(&**name).unwrap_or_default();
     }
+}
+
+/// The words that stand where hosts do. A database or a user often has the name of its client.
+fn hosts(text: &str) -> BTreeSet<&str> {
+    static HOST: LazyLock<Regex> = LazyLock::new(|| {
+        let marked = r#"(?://(?:[^\s/@]*@)?|@|(?i:host|hostname|server|addr|address)s?["']?[ \t]*[=:][ \t]*["']?(?:\w+://(?:[^\s/@]*@)?)?)([\w-]+)"#;
+        Regex::new(&format!(r"{marked}|([\w-]+)[: ]\d{{2,5}}\b")).expect("the pattern is fixed")
+    });
+    HOST.captures_iter(text)
+        .map(|it| it.extract::<1>().1[0])
+        .collect()
 }
 
 fn names(service: &Object) -> impl Iterator<Item = &str> {
@@ -132,6 +145,13 @@ mod tests {
             ("worker", Rank::WithoutData, ""),
         ];
         assert_eq!(order(&services), ["web, worker", "pooler", "files", "db"]);
+    }
+
+    #[test]
+    fn only_words_in_the_place_of_a_host_count() {
+        let text = "DB_HOST=a\nURL=postgres://app:pw@b/app\nSERVER=http://c\nwait-for d:5432\n\"host\": \"e\"\n\
+            POSTGRES_DB=app\nhost app app all md5\nCREATE DATABASE app;";
+        assert_eq!(list(hosts(text)), "a, b, c, d, e");
     }
 
     #[test]

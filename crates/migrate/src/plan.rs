@@ -344,6 +344,7 @@ impl Migration {
         let listeners = self
             .listeners(Side::Swarm(survey.manager()), survey)
             .await?;
+        let spellings = self.spellings(survey).await;
         for group in groups {
             let mut all = Vec::new();
             for (name, member) in &group.services {
@@ -356,7 +357,8 @@ impl Migration {
                     .service(&member.id)
                     .filter(|_| group.phase == Phase::Swarm)
                 {
-                    shown.remarks = services::examine(service, survey, &volumes, &self.options);
+                    shown.remarks =
+                        services::examine(service, survey, &volumes, &spellings, &self.options);
                     if group.stops_first
                         && group.services.len() > 1
                         && !spec::is_job(&service.spec)

@@ -77,16 +77,13 @@ pub(crate) enum Step {
     Reveal(String),
     /// Sets those files aside for good.
     Outdate(String),
-    /// Takes its directory from a guard, so that writes to the old path fail. Returns the new place of its files, if it has any.
-    Vacate(String),
+    /// Replaces the directory of a guard by a file, so that writes to the old path fail. Returns the new place of its files, if it has any.
+    Seal(String),
     /// Saves a manager's directory of the swarm; returns the path of the archive.
     SaveSwarm,
     /// Ends dockerd for good, and restarts netd; returns whether systemd has done so.
     RetireDockerd,
 }
-
-/// Paths, each with others that lead to the same files.
-pub(crate) type Spellings = BTreeMap<String, BTreeSet<String>>;
 
 /// The state of dockerd on a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -1,19 +1,17 @@
 //! Both clusters as they are now.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use api::NodeApi as _;
 use api::cluster::Node;
 use futures_util::future::{join_all, try_join_all};
 use serde_json::Value;
 
-use crate::data::host_paths;
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::objects::{Container, Object, Volume, items, list, text};
 use crate::session::Migration;
-use crate::step::{Facts, Sender, Spellings, Step};
+use crate::step::{Facts, Sender, Step};
 
 /// A node of netd's cluster.
 #[derive(Debug)]
@@ -55,8 +53,6 @@ pub(crate) struct Survey {
     pub(crate) networks: BTreeMap<String, Value>,
     /// The services of netd.
     pub(crate) own: Vec<Object>,
-    /// Of the sources of binds, on any node.
-    pub(crate) spellings: Spellings,
 }
 
 impl Survey {
@@ -112,18 +108,6 @@ impl Survey {
     pub(crate) fn has_files(&self, node: &str, volume: &str) -> bool {
         self.machine(node)
             .is_ok_and(|it| it.volume(volume).is_some_and(|it| it.has_files))
-    }
-
-    /// The source of a bind, and its other spellings.
-    pub(crate) fn paths_of<'a>(&'a self, bind: &'a str) -> impl Iterator<Item = &'a Path> {
-        let others = self.spellings.get(bind).into_iter().flatten();
-        others.map(Path::new).chain([Path::new(bind)])
-    }
-
-    /// Whether a bind has files of the volume in this directory. One of the root is taken for a monitor's.
-    pub(crate) fn reaches(&self, bind: &str, volume: &Path) -> bool {
-        let mut paths = self.paths_of(bind).filter(|it| it.parent().is_some());
-        paths.any(|it| volume.starts_with(it) || it.starts_with(volume))
     }
 
     /// A service of netd.
@@ -268,7 +252,7 @@ impl Migration {
             own.map(|it| text(&it["ServiceID"]).to_owned()).collect()
         });
         let own = Call::get("/services").to(&self.netd).await?;
-        let mut survey = Survey {
+        Ok(Survey {
             healthy,
             unhealthy,
             machines,
@@ -278,25 +262,7 @@ impl Migration {
             configs,
             networks: networks.into_iter().collect(),
             own,
-            spellings: Spellings::new(),
-        };
-        survey.spellings = self.spellings(&survey).await?;
-        Ok(survey)
-    }
-
-    async fn spellings(&self, survey: &Survey) -> Result<Spellings> {
-        let services = survey.services.iter().chain(&survey.own);
-        let mounts = survey.containers().flat_map(|it| &it.1.mounts);
-        let bound = mounts.filter(|it| it.name.is_empty());
-        let stated = services.flat_map(|it| host_paths(&it.spec, survey));
-        let paths = BTreeSet::from_iter(stated.chain(bound.map(|it| it.source.clone())));
-        let nodes = survey.members().filter(|_| !paths.is_empty());
-        let asked = nodes.map(|it| self.on::<Spellings>(&it.1.node, Step::Respell(paths.clone())));
-        let mut all = Spellings::new();
-        for (path, others) in try_join_all(asked).await?.into_iter().flatten() {
-            all.entry(path).or_default().extend(others);
-        }
-        Ok(all)
+        })
     }
 }
 

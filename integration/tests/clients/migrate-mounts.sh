@@ -50,8 +50,8 @@ netctl service rm backup >&2
 
 # Writes to the old path fail, and no return deletes those that make the directory again.
 old=$PWD/swarm/n1/volumes/cache/_data
-refuses 'No such file' touch "$old/late"
-mkdir "$old" && echo late >"$old/late"
+refuses 'Not a directory' mkdir -p "$old/late"
+rm "$old" && mkdir "$old" && echo late >"$old/late"
 prints '*something still writes to*' migrate status
 refuses 'something still writes to*--ignore files' migrate back cache
 migrate back cache --ignore files >&2

@@ -151,6 +151,7 @@ impl Migration {
     ) -> Result<()> {
         let mut volumes = self.netd.cluster_volumes().await?;
         volumes.retain(|own| group.volumes().iter().any(|it| it.name == own.name));
+        let spellings = self.spellings(survey).await;
         for other in survey
             .own
             .iter()
@@ -159,7 +160,7 @@ impl Migration {
             for path in binds(&other.spec).map(|it| text(&it["Source"])) {
                 if volumes
                     .iter()
-                    .any(|it| survey.reaches(path, it.mountpoint.as_ref()))
+                    .any(|it| spellings.reaches(path, it.mountpoint.as_ref()))
                 {
                     let name = other.name();
                     remarks.object(

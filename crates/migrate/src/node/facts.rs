@@ -61,7 +61,8 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
                     .then(|| files::size(&volume.mountpoint));
             }
             for guard in volumes.iter_mut().filter(|it| it.is_guard()) {
-                guard.has_late_files = files::has_files(&guard.mountpoint)?;
+                guard.link = guard.mountpoint.read_link().ok();
+                guard.has_late_files = guard.link.is_none() && files::has_files(&guard.mountpoint)?;
             }
             let free = |it| rustix::fs::statvfs(it).map(|it| it.f_bavail * it.f_frsize);
             let separate = free(&theirs)
@@ -196,7 +197,7 @@ fn defaults(
         ["LoggingDriver", "DefaultRuntime"].map(|it| text(&info[it]));
     // Those in files stay with `service logs`.
     let has_other_logs = !["json-file", "local", log_driver].contains(&their_driver);
-    let has_other_runtime = !["runc", "crun"].contains(&their_runtime)
+    let has_other_runtime = !["runc", "crun", "io.containerd.runc.v2"].contains(&their_runtime)
         && runtime.is_none_or(|it| !it.to_string_lossy().contains(their_runtime));
     let empty = [json!(null), json!(false), json!(""), json!([]), json!({})];
     let stated = DEFAULTS.map(|it| (it, !empty.contains(&settings[it])));

@@ -11,7 +11,9 @@ use std::process::{Command, Output};
 
 pub(super) fn has_files(directory: &Path) -> io::Result<bool> {
     match fs::read_dir(directory) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) if [ErrorKind::NotFound, ErrorKind::NotADirectory].contains(&error.kind()) => {
+            Ok(false)
+        }
         entries => Ok(entries?.next().is_some()),
     }
 }
@@ -99,16 +101,18 @@ pub(super) fn give(
     Ok(aside)
 }
 
-/// Removes `data` if it is empty, or else moves it into `place`, and returns its new path.
-pub(super) fn vacate(data: &Path, place: &Path) -> io::Result<Option<PathBuf>> {
-    match fs::remove_dir(data) {
-        Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {}
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        removed => return removed.map(|()| None),
+/// Makes `data` a regular file: dockerd cannot remove a volume without it. If it has had files, returns their new path in `place`.
+pub(super) fn seal(data: &Path, place: &Path) -> io::Result<Option<PathBuf>> {
+    let mut saved = None;
+    if data.is_symlink() {
+        fs::remove_file(data)?;
+    } else if has_files(data)? {
+        fs::create_dir_all(place)?;
+        transfer(data, saved.insert(old_name(&place.join("_data"))?))?;
+    } else if data.is_dir() {
+        fs::remove_dir(data)?;
     }
-    fs::create_dir_all(place)?;
-    let target = old_name(&place.join("_data"))?;
-    transfer(data, &target).map(|()| Some(target))
+    fs::write(data, "This volume has moved to netd.\n").map(|()| saved)
 }
 
 /// `path` as it is written from the deepest directory that it shares with `directory`, by links or by bind mounts.

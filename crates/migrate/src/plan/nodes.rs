@@ -176,7 +176,7 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
     }
     let waiting = || groups.iter().filter(|it| it.phase == Phase::Swarm);
     for name in facts.defaults.iter().filter(|_| waiting().next().is_some()) {
-        remarks.object(options, name, format!("{node}: tasks would lose the {name} of dockerd: state it in netd's settings or in their services, as docs/migrating.md says"));
+        remarks.object(options, name, format!("{node}: netd does not take the {name} of dockerd for its tasks: first state it in netd's settings or in the services, as docs/migrating.md says"));
     }
     if !facts.chains.is_empty() && waiting().next().is_some() {
         remarks.object(options, "chains", format!("{node}: the firewall refuses or translates packets in {}, and no rule holds for netd's published ports, nor one about dockerd's bridges or subnets for the outbound traffic of its tasks: see the labels netd.ports.from and netd.allow.to", list(&facts.chains)));

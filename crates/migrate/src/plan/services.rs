@@ -18,6 +18,7 @@ use crate::journal::Member;
 use crate::objects::{MountPoint, Object, items, list, text};
 use crate::session::Options;
 use crate::spec;
+use crate::spellings::Spellings;
 use crate::step::Sender;
 use crate::survey::{Machine, Survey};
 
@@ -45,12 +46,14 @@ pub(super) fn examine(
     service: &Object,
     survey: &Survey,
     taken: &[api::Volume],
+    spellings: &Spellings,
     options: &Options,
 ) -> Remarks {
     let found = locate(service, survey);
     let mut check = Check {
         service,
         survey,
+        spellings,
         options,
         member: found.member,
         remarks: Remarks {
@@ -78,6 +81,7 @@ pub(super) fn examine(
 struct Check<'a> {
     service: &'a Object,
     survey: &'a Survey,
+    spellings: &'a Spellings,
     options: &'a Options,
     member: Member,
     remarks: Remarks,
@@ -246,7 +250,7 @@ impl Check<'_> {
             if (availability == "pause" && !has_task
                 || availability == "drain" && !survey.own.is_empty())
                 && json!(machine.node.spec.availability) == "active"
-                && self.member.nodes.is_empty()
+                && (self.member.may_run_on(name) || spec::is_global(&service.spec))
                 && spec::allows(&service.spec, theirs)
             {
                 self.remarks.object(self.options, "drains", format!("{name} takes no tasks only in the swarm, and would get its tasks: run `netctl node update --availability {availability} {name}`"));
@@ -346,7 +350,7 @@ impl Check<'_> {
             let mut roots = survey
                 .members()
                 .map(|it| text(&it.1.facts.info["DockerRootDir"]));
-            roots.any(|root| survey.paths_of(path).any(|it| it.starts_with(root)))
+            roots.any(|root| self.spellings.of(path).any(|it| it.starts_with(root)))
         };
         for path in host_paths(&service.spec, survey)
             .iter()
@@ -489,7 +493,7 @@ impl Check<'_> {
         for (reader, path) in of_services.chain(of_containers) {
             if volumes
                 .iter()
-                .any(|it| survey.reaches(&path, &it.mountpoint))
+                .any(|it| self.spellings.reaches(&path, &it.mountpoint))
             {
                 self.remarks.object(
                     self.options,
