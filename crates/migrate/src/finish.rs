@@ -229,8 +229,8 @@ impl Migration {
                 "dockerd keeps its socket for {running}: stop them, and repeat this command"
             )));
         }
-        if !self.on::<bool>(node, Step::RetireDockerd).await? {
-            return Ok(Some("dockerd keeps its socket, which is not that of systemd's unit: stop it, and restart netd".to_owned()));
+        if let Some(reason) = self.on::<Option<String>>(node, Step::RetireDockerd).await? {
+            return Ok(Some(format!("dockerd keeps its socket, since {reason}")));
         }
         self.until(async || {
             let info: Value = self.dockerd(node, Call::get("/info")).await?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
+use model::FIRST_EPHEMERAL;
 
 use crate::error::Result;
 use crate::journal::{Group, Member};
@@ -37,8 +38,10 @@ impl Migration {
             // The sockets of the network `host` are those of all processes of the node.
             let is_on_host = service.is_some_and(|it| survey.is_on_host(it));
             let is_known = member.running > 0 && !is_on_host;
-            member.listeners = common.filter(|_| is_known).unwrap_or_default();
-            member.local_listeners = local.filter(|_| is_known).unwrap_or_default();
+            // Others may be another port at the next start.
+            let is_fixed = |port: &u16| is_known && (*port < FIRST_EPHEMERAL || is_target(&port));
+            [member.listeners, member.local_listeners] =
+                [common, local].map(|it| it.into_iter().flatten().filter(is_fixed).collect());
         }
         crate::order::note_servers(survey, &all, group);
         Ok(())

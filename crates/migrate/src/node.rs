@@ -18,7 +18,7 @@ use tokio::sync::Mutex;
 use crate::engine::Call;
 use crate::error::{Error, Result, found};
 use crate::holders::hold_volume;
-use crate::objects::{Container, Volume, items, text};
+use crate::objects::{Container, Volume, items, list, text};
 use crate::spec::MOVED;
 use crate::spellings::Spellings;
 use crate::step::{Request, Step};
@@ -66,7 +66,12 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             )
         }
         Step::Pull(image) => json!(node.pull(&image).await?),
-        Step::Load { id, name, replaces } => json!(node.load(&id, name, replaces).await?),
+        Step::Load {
+            id,
+            name,
+            replaces,
+            is_served,
+        } => json!(node.load(&id, name, replaces, is_served).await?),
         Step::Untag(name) => json!(node.untag(&name).await?),
         Step::Take { from, to } => json!(node.take(&from, to).await?),
         Step::Give {
@@ -162,7 +167,13 @@ impl Daemons<'_> {
         Ok(Some("the pull has ended early".to_owned()))
     }
 
-    async fn load(&self, id: &str, name: String, replaces: bool) -> Result<String> {
+    async fn load(
+        &self,
+        id: &str,
+        name: String,
+        replaces: bool,
+        is_served: bool,
+    ) -> Result<String> {
         let digest = self.copy_image(id).await?.digest;
         // Tasks may run an older image than the name stands for.
         let inspect = |it: &str| Call::get(format!("/images/{it}/json"));
@@ -171,7 +182,7 @@ impl Daemons<'_> {
             None => inspect(id).to(&self.dockerd).await?,
         };
         // A tag on a manager would hide later images of a registry.
-        if items(&named["RepoDigests"]).is_empty()
+        if (!is_served || items(&named["RepoDigests"]).is_empty())
             && (replaces || found(self.netd.image(&name).await)?.is_none())
         {
             let image = self.copy_image(text(&named["Id"])).await?;
@@ -324,21 +335,36 @@ impl Daemons<'_> {
     }
 }
 
-/// Only systemd's dockerd is known to have the usual socket.
-async fn retire(socket: &Path) -> Result<bool> {
+/// Returns the reason if dockerd stays. Only systemd's is known to have the usual socket.
+async fn retire(socket: &Path) -> Result<Option<String>> {
+    const DEPENDANTS: &str = "systemctl show --value --property RequiredBy,BoundBy,ConsistsOf docker.socket docker.service";
     const SCRIPT: &str = "systemctl disable --now docker.socket docker.service && systemctl mask docker.socket docker.service \
         && systemd-run --on-active=1 --timer-property=AccuracySec=100ms systemctl restart netd.service";
     let is_usual = ["/var/run/docker.sock", "/run/docker.sock"]
         .map(Path::new)
         .contains(&socket);
     if !is_usual || !Path::new("/run/systemd/system").exists() {
-        return Ok(false);
+        return Ok(Some(
+            "it is not systemd's unit: stop it, and restart netd".to_owned(),
+        ));
     }
-    let output = Command::new("sh").args(["-c", SCRIPT]).output().await;
-    output
-        .and_then(files::check)
-        .map_err(Error::at(Path::new("systemctl")))?;
-    Ok(true)
+    let run = async |script| {
+        let output = Command::new("sh").args(["-c", script]).output().await;
+        output
+            .and_then(files::check)
+            .map_err(Error::at(Path::new("systemctl")))
+    };
+    let units = run(DEPENDANTS).await?;
+    let others = units
+        .split_whitespace()
+        .filter(|it| !["docker.socket", "docker.service"].contains(it));
+    let others = list(BTreeSet::from_iter(others));
+    if !others.is_empty() {
+        return Ok(Some(format!(
+            "{others} would stop with it: let them require netd.service instead, and repeat this command"
+        )));
+    }
+    run(SCRIPT).await.map(|_| None)
 }
 
 /// Works on a path outside the runtime's threads.

@@ -338,13 +338,15 @@ impl Migration {
             groups: Vec::new(),
             next: next(groups, survey),
         };
-        let volumes = self.netd.cluster_volumes().await?;
-        let own: Vec<Value> = Call::get("/networks").to(&self.netd).await?;
         let configs: Vec<Object> = Call::get("/configs").to(&self.netd).await?;
-        let listeners = self
-            .listeners(Side::Swarm(survey.manager()), survey)
-            .await?;
-        let spellings = self.spellings(survey).await;
+        let around = services::Surroundings {
+            volumes: self.netd.cluster_volumes().await?,
+            networks: Call::get("/networks").to(&self.netd).await?,
+            listeners: self
+                .listeners(Side::Swarm(survey.manager()), survey)
+                .await?,
+            spellings: self.spellings(survey).await,
+        };
         for group in groups {
             let mut all = Vec::new();
             for (name, member) in &group.services {
@@ -357,8 +359,7 @@ impl Migration {
                     .service(&member.id)
                     .filter(|_| group.phase == Phase::Swarm)
                 {
-                    shown.remarks =
-                        services::examine(service, survey, &volumes, &spellings, &self.options);
+                    shown.remarks = services::examine(service, survey, &around, &self.options);
                     if group.stops_first
                         && group.services.len() > 1
                         && !spec::is_job(&service.spec)
@@ -370,11 +371,9 @@ impl Migration {
                         .networks_of(service)
                         .filter(|it| it["Driver"] == "overlay")
                     {
-                        let conflicts = networks::conflicts(network, &own);
+                        let conflicts = networks::conflicts(network, &around.networks);
                         shown.remarks.blockers.extend(conflicts);
                     }
-                    let peers = services::peers(service, survey, &listeners);
-                    networks::check_peers(peers, (survey, &own), &self.options, &mut shown.remarks);
                     let replaced = services::replaced_configs(service, survey, &configs);
                     shown.remarks.blockers.extend(replaced);
                     self.examine_tasks(survey, service, &mut shown.remarks)

@@ -337,11 +337,12 @@ impl Migration {
         let mut ids =
             BTreeSet::from_iter(survey.tasks(&service.id).map(|(_, it)| it.image_id.clone()));
         let running = ids.first().filter(|_| ids.len() == 1).cloned();
-        let mut holders = Vec::new();
+        let (mut holders, mut is_pulled) = (Vec::new(), false);
         for (_, machine) in survey.members() {
             if let Some(image) = inspect(machine, running.as_deref().unwrap_or(name)).await? {
                 ids.insert(text(&image["Id"]).to_owned());
                 holders.push(&machine.node);
+                is_pulled |= !items(&image["RepoDigests"]).is_empty();
             }
         }
         let (tag, digest) = name.split_once('@').unwrap_or((name, ""));
@@ -382,6 +383,11 @@ impl Migration {
         for node in nodes.filter(|it| replaces && !holders.contains(it) && !busy.contains(it)) {
             self.on::<()>(node, Step::Untag(tag.to_owned())).await?;
         }
+        // The swarm falls back on the node's image, as one that was pulled by hand, or has got another tag.
+        let lookup = Call::get(format!("/distribution/{tag}/json"))
+            .with_login(secrets.logins.get(&service.id));
+        let is_served =
+            !is_pulled || !digest.is_empty() || lookup.to::<Value>(&self.netd).await.is_ok();
         let load = |it| {
             self.on::<String>(
                 it,
@@ -389,6 +395,7 @@ impl Migration {
                     id: id.clone(),
                     name: tag.to_owned(),
                     replaces,
+                    is_served,
                 },
             )
         };

@@ -42,6 +42,10 @@ pub(crate) fn named_volumes(spec: &Value) -> impl Iterator<Item = &Value> {
     mounts(spec).filter(|it| it["Type"] == "volume" && !text(&it["Source"]).is_empty())
 }
 
+pub(crate) fn has_socket(spec: &Value) -> bool {
+    mounts(spec).any(|it| text(&it["Source"]).ends_with("/docker.sock"))
+}
+
 pub(crate) fn is_at(mount: &Value, path: &str) -> bool {
     clean_path(text(&mount["Target"])) == clean_path(path)
 }

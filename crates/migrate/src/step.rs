@@ -1,7 +1,7 @@
 //! The requests that netctl sends to single nodes, and their answers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -43,6 +43,8 @@ pub(crate) enum Step {
         id: String,
         name: String,
         replaces: bool,
+        /// Whether netd finds the name in a registry, if the image is from one.
+        is_served: bool,
     },
     /// Takes this name from an image that an earlier `Load` has copied.
     Untag(String),
@@ -81,7 +83,7 @@ pub(crate) enum Step {
     Seal(String),
     /// Saves a manager's directory of the swarm; returns the path of the archive.
     SaveSwarm,
-    /// Ends dockerd for good, and restarts netd; returns whether systemd has done so.
+    /// Ends dockerd for good, and restarts netd; returns the reason if it stays.
     RetireDockerd,
 }
 
@@ -101,6 +103,9 @@ pub(crate) struct Facts {
     /// The names of its other settings that change its containers, and that netd's do not match.
     #[serde(default)]
     pub(crate) defaults: Vec<String>,
+    /// The node's addresses on dockerd's bridges.
+    #[serde(default)]
+    pub(crate) bridges: BTreeSet<IpAddr>,
     /// The chains of the host's firewall that may refuse or redirect clients.
     pub(crate) chains: BTreeSet<String>,
     /// The ports and protocols on which the node's own processes serve others.

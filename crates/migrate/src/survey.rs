@@ -51,6 +51,7 @@ pub(crate) struct Survey {
     pub(crate) configs: Vec<Object>,
     /// By ID, with `host` and `bridge` if services use them.
     pub(crate) networks: BTreeMap<String, Value>,
+    pub(crate) ingress: Option<Value>,
     /// The services of netd.
     pub(crate) own: Vec<Object>,
 }
@@ -261,6 +262,7 @@ impl Migration {
             secrets,
             configs,
             networks: networks.into_iter().collect(),
+            ingress: listed.iter().find(|it| it["Ingress"] == true).cloned(),
             own,
         })
     }

@@ -73,6 +73,11 @@ for kind in config secret; do
 done
 migrate back again >&2
 
+# An image that has been pulled by hand keeps its name if netd cannot pull it.
+start pulled --replicas 0 127.0.0.1:5000/pulled:1
+migrate move pulled >&2
+docker image inspect 127.0.0.1:5000/pulled:1 >/dev/null
+
 # A server with a published port outlasts a client without one.
 swarm network create -d overlay rows >/dev/null
 common=(--network rows --endpoint-mode dnsrr --stop-signal TERM)

@@ -58,6 +58,7 @@ prints '' netctl service ls -q
 prints '' netctl secret ls -q
 swarm service rm twice plugin >/dev/null
 mkdir shared
+touch docker.sock
 for node in n1 n2; do start on-$node --constraint node.hostname==$node --mount src=split,dst=/data --mount "type=bind,src=$PWD/shared,dst=/shared" web:1; done
 for node in n1 n2; do eventually in_swarm $node on-$node true; done
 refuses '*separate volumes split on n1, n2' migrate move on-n1 on-n2
@@ -70,6 +71,16 @@ swarm service rm client >/dev/null
 swarm network rm kept >/dev/null
 swarm config rm conf >/dev/null
 netctl config rm conf >/dev/null
+start reading --mount "type=bind,src=$PWD/shared,dst=/shared,readonly" --mount "type=bind,src=$PWD/docker.sock,dst=/socket,readonly" web:1
+eventually refuses "reading has Docker's socket*would not replace its tasks on other nodes" migrate move reading
+start idle --replicas 0 --constraint node.platform.os==linux --mount "type=bind,src=$PWD/shared,dst=/shared" web:1
+refuses 'not clear which node has the files of its binds' migrate move idle
+start meshed --replicas 0 --publish 8085:80 web:1
+vip=$(swarm service inspect -f '{{(index .Endpoint.VirtualIPs 0).Addr}}' meshed)
+bridge=$(swarm network inspect -f '{{(index .IPAM.Config 0).Gateway}}' docker_gwbridge)
+swarm service update -d --env-add "PEERS=${vip%/*},$bridge" meshed >/dev/null
+refuses "dockerd's bridges*the VIP of meshed*in netd they keep their own addresses" migrate move meshed
+swarm service rm reading idle meshed >/dev/null
 start job --host host:host-gateway --mode replicated-job --mount "type=bind,src=$PWD/shared,dst=/shared" web:1 true
 refuses 'second writer of*shared*host-gateway is' migrate move job
 swarm network create -d overlay --internal -o com.docker.network.bridge.enable_icc=false closed >/dev/null
@@ -338,13 +349,14 @@ eventually migrate back logs >&2
 swarm service rm logs exporter >/dev/null
 
 # A server may bind the address of its host name, but ports do not lead to that of its default route.
-bound() { start "$1" --constraint node.hostname==n1 --publish "published=$2,target=80,mode=host" --restart-condition none web:1 sh -c "httpd -h /www -p $3:80; $4"; }
+bound() { start "$1" --constraint node.hostname==n1 --publish "published=$2,target=50051,mode=host" --restart-condition none web:1 sh -c "httpd -h /www -p $3:50051; $4"; }
 bound named 8093 '$(hostname -i)' 'until test -e /end; do sleep 0.1; done'
 bound first 8094 '$(ip route get 192.0.2.1 | sed -n "s/.* src \([0-9.]*\).*/\1/p")' 'sleep 999'
 for port in 8093 8094; do eventually page $port; done
-eventually migrate move named
+eventually refuses 'its tasks run only once' migrate move named
+eventually migrate move named --ignore reruns
 page 8093 >&2
-eventually refuses 'first does not listen on port 80' migrate move first --timeout 8s
+eventually refuses 'first does not listen on port 50051' migrate move first --timeout 8s --ignore reruns
 inside named touch /end
 eventually prints 0/1 docker service ls -f name=named --format '{{.Replicas}}'
 refuses 'would run the finished named again' migrate back named

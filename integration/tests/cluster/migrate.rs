@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use integration::lab::{Lab, Spec};
+use integration::registry::Registry;
 use integration::{can_make_labs, command, image, shop};
 
 use crate::clients::run_in_lab;
@@ -86,5 +87,9 @@ fn unnamed_volumes_show_the_same_files_after_a_move_or_block_it() -> Result<()> 
     }
     let lab = Lab::with_swarm(Spec::new(&Spec::unique_name("mounts"), 1))?;
     image::write("web:1", &lab.file("web.tar"))?;
+    let registry = Registry::start(&lab, "n1", ([127, 0, 0, 1], 5000).into())?;
+    let pulled = registry.push(&lab.file("web.tar"), "pulled:1")?;
+    lab.dockerd("n1", &["pull", &pulled])?;
+    registry.stop()?;
     run_in_lab(lab, "migrate-mounts")
 }

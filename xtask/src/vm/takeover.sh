@@ -33,6 +33,10 @@ ports_switch_back() {
 
 finish_hands_over_the_socket() {
     under_load netctl migrate move --timeout 5m --all
+    systemd-run --unit runner --property Requires=docker.service sleep infinity
+    not netctl migrate finish --yes 2>refused
+    grep 'runner.service would stop with it' refused
+    systemctl stop runner
     under_load netctl migrate finish --yes
     not pgrep --exact dockerd
     same "$(systemctl is-enabled docker)" masked

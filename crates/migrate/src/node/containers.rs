@@ -5,7 +5,6 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::{fs, io, iter};
 
-use model::FIRST_EPHEMERAL;
 use model::spec::{clean_path, holds_data};
 use serde_json::Value;
 
@@ -40,9 +39,8 @@ pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
             .into_iter()
             .filter_map(|it| Some((it.name, true, proc.join(it.pid?.to_string()))));
         let listener = |(task, is_in_netd, process): (String, bool, PathBuf)| {
-            // Others may get another port at the next start.
             let all = sockets(&process, "tcp", LISTEN).into_iter().map(|it| it.0);
-            let all = Vec::from_iter(all.filter(|it| it.port() < FIRST_EPHEMERAL));
+            let all = Vec::from_iter(all);
             let ports = |is_meant: &dyn Fn(IpAddr) -> bool| {
                 let meant = all.iter().filter(|it| is_meant(it.ip()));
                 meant.map(SocketAddr::port).collect()

@@ -1,14 +1,16 @@
 //! Reads the state and the settings of a node's dockerd.
 
 use std::io::ErrorKind;
+use std::net::IpAddr;
 use std::path::Path;
 
 use api::cluster::NetworkSpec;
+use ipnetwork::IpNetwork;
 use serde_json::{Value, json};
 
 use super::{Daemons, blocking, containers, files, firewall};
 use crate::engine::Call;
-use crate::error::{Error, Result, found};
+use crate::error::{Error, Result};
 use crate::objects::{Volume, items, text};
 use crate::step::{Facts, Holdings};
 
@@ -82,11 +84,8 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
             .await?,
         node.netd.images().await?,
     );
-    let gateway = found(
-        Call::get("/networks/docker_gwbridge")
-            .to(&node.dockerd)
-            .await,
-    )?;
+    let networks: Vec<Value> = Call::get("/networks").to(&node.dockerd).await?;
+    let gateway = networks.iter().find(|it| it["Name"] == "docker_gwbridge");
     let missing = images
         .iter()
         .filter(|it| known.iter().all(|known| it["Id"] != known.id));
@@ -102,7 +101,8 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
                 )
             })
             .collect(),
-        restrictions: restrictions(&info, &settings, &gateway.unwrap_or_default()),
+        restrictions: restrictions(&info, &settings, gateway.unwrap_or(&Value::Null)),
+        bridges: networks.iter().flat_map(bridge_addresses).collect(),
         defaults: defaults(&info, &settings, &host.log_driver, host.runtime.as_deref()),
         servers: containers::servers(),
         senders: containers::senders(),
@@ -151,6 +151,16 @@ pub(super) async fn holdings(node: &Daemons<'_>) -> Result<Option<Holdings>> {
 async fn volumes(node: &Daemons<'_>) -> Result<Vec<Volume>> {
     let answer: Value = Call::get("/volumes").to(&node.dockerd).await?;
     Ok(serde_json::from_value(items(&answer["Volumes"]).into())?)
+}
+
+/// dockerd does not show the gateway of its default bridge at its first start.
+fn bridge_addresses(network: &Value) -> impl Iterator<Item = IpAddr> {
+    let all = items(&network["IPAM"]["Config"]).iter();
+    all.filter(|_| network["Driver"] == "bridge")
+        .filter_map(|it| {
+            let first = || text(&it["Subnet"]).parse::<IpNetwork>().ok()?.iter().nth(1);
+            text(&it["Gateway"]).parse().ok().or_else(first)
+        })
 }
 
 /// `gateway` is the bridge by which the swarm's tasks reach the outside.

@@ -60,7 +60,7 @@ pub(super) fn transfer(source: &Path, target: &Path) -> io::Result<()> {
             .output()
             .and_then(check);
         // Without its source the copy is known to be complete.
-        if let Err(error) = copied.and_then(|()| set_aside(source)) {
+        if let Err(error) = copied.and_then(|_| set_aside(source)) {
             return if source.exists() {
                 remove(&copy).and(Err(error))
             } else {
@@ -201,14 +201,15 @@ pub(super) fn archive(directory: &Path, path: &Path) -> io::Result<()> {
     rename(&draft, path)
 }
 
-pub(super) fn check(output: Output) -> io::Result<()> {
+/// The output of a program that has succeeded.
+pub(super) fn check(output: Output) -> io::Result<String> {
     let errors = String::from_utf8(output.stderr).unwrap_or_default();
     let reason = errors
         .lines()
         .next_back()
         .map_or_else(|| output.status.to_string(), str::to_owned);
     if output.status.success() {
-        Ok(())
+        String::from_utf8(output.stdout).map_err(io::Error::other)
     } else {
         Err(io::Error::other(reason))
     }

@@ -1,15 +1,9 @@
-//! The addresses that netd has for itself, against the swarm's networks and the servers that its tasks use.
-
-use std::collections::BTreeSet;
-use std::net::IpAddr;
+//! The addresses that netd has for itself, against the swarm's networks.
 
 use ipnetwork::IpNetwork;
 use serde_json::Value;
 
-use super::Remarks;
 use crate::objects::{items, text};
-use crate::session::Options;
-use crate::survey::Survey;
 
 pub(crate) fn subnets(network: &Value) -> Vec<IpNetwork> {
     let all = items(&network["IPAM"]["Config"]).iter();
@@ -55,32 +49,4 @@ pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<String> {
             .all(|it| own[it] == network[it])
         && (network["Options"]["encrypted"].is_null() || !own["Options"]["encrypted"].is_null());
     (!is_same).then(|| format!("netd has a network {name} with other settings: remove it there"))
-}
-
-/// Adds an obstacle for each outside server of a service that netd's gateways hide, or the ingress among its `own` networks.
-pub(super) fn check_peers(
-    mut peers: BTreeSet<IpAddr>,
-    (survey, own): (&Survey, &[Value]),
-    options: &Options,
-    remarks: &mut Remarks,
-) {
-    let theirs = Vec::from_iter(survey.networks.values().flat_map(subnets));
-    peers.retain(|peer| theirs.iter().all(|it| !it.contains(*peer)));
-    let ingress = own.iter().filter(|it| it["Ingress"] == true);
-    let networks = ingress.flat_map(|network| {
-        let name = text(&network["Name"]);
-        let hider = format!("network {name}: run `netctl network update {name} --subnet`");
-        subnets(network)
-            .into_iter()
-            .map(move |it| (it, hider.clone()))
-    });
-    let pools =
-        model::kept_ranges().filter(|it| matches!(it.ip(), IpAddr::V4(it) if it.is_private()));
-    let pools = pools.map(|it| (it, format!("gateways in {it}")));
-    for (subnet, hider) in networks.chain(pools) {
-        if let Some(peer) = peers.iter().find(|it| subnet.contains(**it)) {
-            let reason = format!("it uses {peer}, which is hidden by netd's {hider}");
-            remarks.object(options, "subnets", reason);
-        }
-    }
 }

@@ -10,8 +10,9 @@ use super::Remarks;
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::journal::{Group, Phase};
-use crate::objects::{list, text};
+use crate::objects::{Object, list, text};
 use crate::session::{Migration, Options};
+use crate::spec;
 use crate::step::Step;
 use crate::survey::{Machine, Survey};
 
@@ -58,6 +59,9 @@ impl Migration {
         {
             remarks.object(&self.options, "ingress", "only the swarm encrypts its ingress network: run `netctl network update ingress --encrypted`".to_owned());
         }
+        for name in split_watchers(survey, groups) {
+            remarks.object(&self.options, "sockets", format!("{name} has Docker's socket, and would see only the services of its own cluster: move all at once, if it routes, starts or logs others"));
+        }
         remarks.notes.extend(groups.iter().flat_map(differences));
         for (_, machine) in survey.members() {
             examine(machine, groups, &self.options, &mut remarks);
@@ -67,14 +71,11 @@ impl Migration {
 
     /// Whether the requests to published ports would pass between nodes in clear text only in netd.
     async fn lifts_encryption(&self, survey: &Survey) -> Result<bool> {
-        let is_encrypted = |all: Vec<Value>| {
-            all.iter()
-                .any(|it| it["Ingress"] == true && !it["Options"]["encrypted"].is_null())
-        };
-        Ok(is_encrypted(
-            self.dockerd(survey.manager(), Call::get("/networks"))
-                .await?,
-        ) && !is_encrypted(Call::get("/networks").to(&self.netd).await?)
+        let is_encrypted =
+            |it: &Value| it["Ingress"] == true && !it["Options"]["encrypted"].is_null();
+        let own: Vec<Value> = Call::get("/networks").to(&self.netd).await?;
+        Ok(survey.ingress.iter().any(is_encrypted)
+            && !own.iter().any(is_encrypted)
             && !self.encrypts_all().await?)
     }
 
@@ -131,6 +132,20 @@ impl Survey {
         });
         silent.chain(missing).collect()
     }
+}
+
+/// The swarm's services with Docker's socket, unless no service stays there after the move of `groups`.
+fn split_watchers<'a>(survey: &'a Survey, groups: &[Group]) -> Vec<&'a str> {
+    let live = || {
+        survey
+            .services
+            .iter()
+            .filter(|it| !spec::is_parked(&it.spec) && !spec::is_job(&it.spec))
+    };
+    let is_split = live().any(|service| groups.iter().all(|it| !it.has(&service.id)));
+    let watchers = live()
+        .filter(|it| is_split && spec::has_socket(&it.spec) && survey.healthy.contains(&it.id));
+    watchers.map(Object::name).collect()
 }
 
 /// The effects that the move of any group of this kind has.

@@ -1,17 +1,16 @@
 //! Obstacles and differences of one service.
 
+mod addresses;
 mod contents;
 mod templates;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use api::cluster::NetworkSpec;
 use serde_json::{Value, json};
 
-use self::contents::stated_addresses;
+pub(super) use self::contents::replaced_configs;
 pub(crate) use self::contents::stated_texts;
-pub(super) use self::contents::{peers, replaced_configs};
 use super::Remarks;
 use crate::data::{binds, has_volumes_by_slot, host_paths, locate, names};
 use crate::journal::Member;
@@ -19,7 +18,7 @@ use crate::objects::{MountPoint, Object, items, list, text};
 use crate::session::Options;
 use crate::spec;
 use crate::spellings::Spellings;
-use crate::step::Sender;
+use crate::step::{Listener, Sender};
 use crate::survey::{Machine, Survey};
 
 pub(super) fn data(member: &Member, survey: &Survey) -> Vec<String> {
@@ -41,19 +40,26 @@ pub(super) fn data(member: &Member, survey: &Survey) -> Vec<String> {
         .collect()
 }
 
-/// `taken` are the volumes of netd.
+/// What the checks of all services need beside the survey.
+pub(super) struct Surroundings {
+    /// Those of netd, as are the networks.
+    pub(super) volumes: Vec<api::Volume>,
+    pub(super) networks: Vec<Value>,
+    pub(super) listeners: Vec<Listener>,
+    pub(super) spellings: Spellings,
+}
+
 pub(super) fn examine(
     service: &Object,
     survey: &Survey,
-    taken: &[api::Volume],
-    spellings: &Spellings,
+    around: &Surroundings,
     options: &Options,
 ) -> Remarks {
     let found = locate(service, survey);
     let mut check = Check {
         service,
         survey,
-        spellings,
+        around,
         options,
         member: found.member,
         remarks: Remarks {
@@ -67,7 +73,9 @@ pub(super) fn examine(
     check.tasks();
     check.placement();
     check.nodes();
-    check.volumes(taken);
+    check.failover();
+    check.addresses();
+    check.volumes(&around.volumes);
     check.identifiers();
     check.writers();
     check.ports();
@@ -81,7 +89,7 @@ pub(super) fn examine(
 struct Check<'a> {
     service: &'a Object,
     survey: &'a Survey,
-    spellings: &'a Spellings,
+    around: &'a Surroundings,
     options: &'a Options,
     member: Member,
     remarks: Remarks,
@@ -121,6 +129,11 @@ impl Check<'_> {
                 "{running} of its {wanted} tasks are healthy, and netd would start all, finished ones too: wait, or scale it to {running}"
             );
             self.remarks.object(self.options, service.name(), reason);
+        } else if running > 0
+            && service.spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none"
+        {
+            let reason = "its tasks run only once, and netd would stop them and start them anew: wait for their end".to_owned();
+            self.remarks.object(self.options, "reruns", reason);
         } else if spec::is_global(&service.spec) && self.survey.unhealthy.contains(&service.id) {
             let reason = "not all of its tasks are healthy: wait".to_owned();
             self.remarks.object(self.options, service.name(), reason);
@@ -147,14 +160,7 @@ impl Check<'_> {
         for reason in self.survey.lost_senders(service, is_connected) {
             self.remarks.object(self.options, "senders", reason);
         }
-        let mut hosts = items(&spec::container(&service.spec)["Hosts"]).iter();
-        let bridges = [17, 18].map(|it| IpAddr::from([172, it, 0, 1]));
-        if hosts.any(|it| text(it).starts_with("host-gateway "))
-            || !stated_addresses(service, self.survey).is_disjoint(&bridges.into())
-        {
-            self.remarks.object(self.options, "gateway", "in netd host-gateway is the node's own address, and the addresses of dockerd's bridges end with it: let the host's servers listen on the node's".to_owned());
-        }
-        if spec::mounts(&service.spec).any(|it| text(&it["Source"]).ends_with("/docker.sock")) {
+        if spec::has_socket(&service.spec) {
             self.note("by Docker's socket it sees only the cluster that runs it; if it updates or deploys services, move or stop it first");
         }
     }
@@ -269,11 +275,37 @@ impl Check<'_> {
         }
         if self.member.nodes.is_empty()
             && !spec::is_global(&service.spec)
-            && spec::constraints(&service.spec).next().is_none()
-            && survey.machines.len() > 1
+            && self.allowed_nodes() > 1
             && binds(&service.spec).any(|it| it["ReadOnly"] != true)
         {
-            self.remarks.object(self.options, service.name(), "without a task it is not clear which node has the files of its binds: give it a constraint".to_owned());
+            self.remarks.object(self.options, service.name(), "without a task it is not clear which node has the files of its binds: give it a constraint for one".to_owned());
+        }
+    }
+
+    fn allowed_nodes(&self) -> usize {
+        let all = self.survey.members();
+        all.filter(|it| spec::allows(&self.service.spec, it.0))
+            .count()
+    }
+
+    /// Without files that only its nodes have, the swarm replaces a task on another node without a loss.
+    fn failover(&mut self) {
+        let (member, spec) = (&self.member, &self.service.spec);
+        let has_files = member
+            .volumes
+            .iter()
+            .any(|it| it.had_files && it.unnamed_at.is_none())
+            || binds(spec).any(|it| it["ReadOnly"] != true);
+        if !has_files
+            && !member.is_loose
+            && member.running > 0
+            && (1..self.allowed_nodes()).contains(&member.nodes.len())
+        {
+            let reason = format!(
+                "its mounts keep it on {}, and netd would not replace its tasks on other nodes after a failure: give it a constraint, or remove netd's after the move",
+                list(&member.nodes)
+            );
+            self.remarks.object(self.options, "failover", reason);
         }
     }
 
@@ -350,7 +382,12 @@ impl Check<'_> {
             let mut roots = survey
                 .members()
                 .map(|it| text(&it.1.facts.info["DockerRootDir"]));
-            roots.any(|root| self.spellings.of(path).any(|it| it.starts_with(root)))
+            roots.any(|root| {
+                self.around
+                    .spellings
+                    .of(path)
+                    .any(|it| it.starts_with(root))
+            })
         };
         for path in host_paths(&service.spec, survey)
             .iter()
@@ -493,7 +530,7 @@ impl Check<'_> {
         for (reader, path) in of_services.chain(of_containers) {
             if volumes
                 .iter()
-                .any(|it| self.spellings.reaches(&path, &it.mountpoint))
+                .any(|it| self.around.spellings.reaches(&path, &it.mountpoint))
             {
                 self.remarks.object(
                     self.options,
