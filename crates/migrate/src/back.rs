@@ -38,6 +38,7 @@ impl Migration {
                 self.check_return(&survey, group, &selected).await?;
                 self.check_half_moved(&survey, group, &selected).await?;
                 self.check_untaken(&survey, group).await?;
+                self.check_scaled(Side::Swarm(survey.manager()), &survey, group)?;
             }
             self.check_orphans(&journal, &survey, stacks).await?;
             let all = selected.clone();
@@ -117,7 +118,11 @@ impl Migration {
         }
         // After an interruption, a prune may have emptied them.
         let has_seen_volumes = group.phase != Phase::Returning;
-        if matches!(group.phase, Phase::Switching | Phase::Moved) {
+        // While netd has a service, its volumes may go to other nodes.
+        let is_in_netd = group.services.keys().any(|it| survey.own(it).is_some());
+        if matches!(group.phase, Phase::Switching | Phase::Moved)
+            || group.phase == Phase::Returning && is_in_netd
+        {
             self.find_volumes(survey, group).await?;
             journal.enter(&self.netd, group, Phase::Returning).await?;
         }
@@ -280,7 +285,8 @@ impl Migration {
             .iter()
             .filter(|it| !spec::is_job(&it.spec))
         {
-            if group.services[service.name()].volumes.is_empty() {
+            let mut volumes = group.services[service.name()].volumes.iter();
+            if volumes.all(|it| survey.is_remote(it)) {
                 self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
                     .await?;
             }
@@ -319,6 +325,7 @@ impl Migration {
                 .volumes
                 .iter()
                 .filter(|it| it.unnamed_at.is_some() || !spec::is_global(&service.spec))
+                .filter(|it| !survey.is_remote(it))
             {
                 let mount = volume
                     .unnamed_at

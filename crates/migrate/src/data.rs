@@ -201,6 +201,28 @@ pub(crate) fn host_paths(spec: &Value, survey: &Survey) -> BTreeSet<String> {
         .collect()
 }
 
+/// The directories of the host that these services and dockerd's standalone containers have, each with its user.
+pub(crate) fn bound_paths<'a>(
+    survey: &'a Survey,
+    services: impl Iterator<Item = &'a Object>,
+) -> Vec<(&'a str, String)> {
+    let live = services.filter(|it| !spec::is_parked(&it.spec));
+    let of_services = live.flat_map(|service| {
+        host_paths(&service.spec, survey)
+            .into_iter()
+            .map(|it| (service.name(), it))
+    });
+    let containers = survey
+        .containers()
+        .map(|it| it.1)
+        .filter(|it| it.runs() && it.service().is_none());
+    let of_containers = containers.flat_map(|container| {
+        let binds = container.mounts.iter().filter(|it| it.name.is_empty());
+        binds.map(|it| (container.name(), it.source.clone()))
+    });
+    of_services.chain(of_containers).collect()
+}
+
 /// netd follows a volume by itself only if one task has it by name, and for writing.
 fn has_loose_copy(spec: &Value, member: &Member, survey: &Survey) -> bool {
     let has_replicas = spec::replicas(spec).is_some_and(|it| it > 1);

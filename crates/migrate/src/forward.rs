@@ -42,6 +42,7 @@ impl Migration {
             let selected = select(groups(&survey, &journal), stacks)?;
             for mut group in selected.into_iter().filter(|it| it.phase != Phase::Swarm) {
                 self.check_untaken(&survey, &group).await?;
+                self.check_scaled(Side::Netd, &survey, &group)?;
                 if group.phase == Phase::Resuming
                     && !group.stops_first
                     && self.services(Side::Netd, &group).await?.len() == group.services.len()

@@ -181,10 +181,12 @@ impl Daemons<'_> {
             Some(named) => named,
             None => inspect(id).to(&self.dockerd).await?,
         };
-        // A tag on a manager would hide later images of a registry.
-        if (!is_served || items(&named["RepoDigests"]).is_empty())
-            && (replaces || found(self.netd.image(&name).await)?.is_none())
-        {
+        let own = found(self.netd.image(&name).await)?;
+        // A tag on a manager would hide later images of a registry. One from an earlier copy passes for the registry's.
+        let is_needed = !is_served || items(&named["RepoDigests"]).is_empty();
+        if own.map_or(is_needed, |it| {
+            replaces && (is_needed || !text(&named["Id"]).ends_with(&it.id))
+        }) {
             let image = self.copy_image(text(&named["Id"])).await?;
             self.netd.tag_image(&image.id, &ImageTag { name }).await?;
         }
@@ -198,7 +200,7 @@ impl Daemons<'_> {
         let original = Call::get(format!("/images/{}/json", own.id))
             .to::<Value>(&self.dockerd)
             .await;
-        if found(original)?.is_some_and(|it| items(&it["RepoDigests"]).is_empty()) {
+        if found(original)?.is_some() {
             self.netd.remove_image(name, false).await?;
         }
         Ok(())

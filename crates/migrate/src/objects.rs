@@ -156,6 +156,13 @@ impl Volume {
         !is_unnamed(&self.name) && (self.has_files || self.is_device() || self.driver != "local")
     }
 
+    /// Whether its device names a server, as `:/export` or `//host/share` do.
+    pub(crate) fn is_remote(&self) -> bool {
+        self.options
+            .get("device")
+            .is_some_and(|it| it.starts_with("//") || it.contains(':') && !it.starts_with('/'))
+    }
+
     /// The directory of one with `o=bind`.
     pub(crate) fn bound_path(&self) -> Option<&str> {
         let is_bind = self.is_device() && self.options.get("o")?.contains("bind");

@@ -55,7 +55,7 @@ pub(crate) fn note_servers(survey: &Survey, sockets: &[Listener], group: &mut Gr
 /// The words that stand where hosts do. A database or a user often has the name of its client.
 fn hosts(text: &str) -> BTreeSet<&str> {
     static HOST: LazyLock<Regex> = LazyLock::new(|| {
-        let marked = r#"(?://(?:[^\s/@]*@)?|@|(?i:host|hostname|server|addr|address)s?["']?[ \t]*[=:][ \t]*["']?(?:\w+://(?:[^\s/@]*@)?)?)([\w-]+)"#;
+        let marked = r#"(?://(?:[^\s/@]*@)?|@|(?:-h|-host)\s+|(?i:host|hostname|server|addr|address)s?["']?[ \t]*[=:][ \t]*["']?(?:\w+://(?:[^\s/@]*@)?)?)(?:tasks\.)?([\w-]+)"#;
         Regex::new(&format!(r"{marked}|([\w-]+)[: ]\d{{2,5}}\b")).expect("the pattern is fixed")
     });
     HOST.captures_iter(text)
@@ -149,9 +149,9 @@ mod tests {
 
     #[test]
     fn only_words_in_the_place_of_a_host_count() {
-        let text = "DB_HOST=a\nURL=postgres://app:pw@b/app\nSERVER=http://c\nwait-for d:5432\n\"host\": \"e\"\n\
+        let text = "DB_HOST=tasks.a\npsql -h f\nURL=postgres://app:pw@b/app\nSERVER=http://c\nwait-for d:5432\n\"host\": \"e\"\n\
             POSTGRES_DB=app\nhost app app all md5\nCREATE DATABASE app;";
-        assert_eq!(list(hosts(text)), "a, b, c, d, e");
+        assert_eq!(list(hosts(text)), "a, b, c, d, e, f");
     }
 
     #[test]

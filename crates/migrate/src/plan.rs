@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 pub(crate) use self::networks::{network_conflict, subnets};
+pub(crate) use self::nodes::split_watchers;
 pub(crate) use self::services::stated_texts;
 use crate::data::{foreign_users, locate, needed_paths, stray_volumes};
 use crate::engine::Call;

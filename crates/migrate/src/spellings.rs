@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use crate::data::host_paths;
+use crate::data::bound_paths;
 use crate::session::Migration;
 use crate::step::Step;
 use crate::survey::{Machine, Survey};
@@ -35,15 +35,10 @@ impl Spellings {
 }
 
 impl Migration {
-    /// Those of the binds of both clusters' services, and of dockerd's running containers.
+    /// Those of the binds of both clusters' services, and of dockerd's standalone containers.
     pub(crate) async fn spellings(&self, survey: &Survey) -> Spellings {
-        let services = survey.services.iter().chain(&survey.own);
-        let stated = services.flat_map(|it| host_paths(&it.spec, survey));
-        let running = survey.containers().filter(|it| it.1.runs());
-        let bound = running
-            .flat_map(|it| &it.1.mounts)
-            .filter(|it| it.name.is_empty());
-        let paths = BTreeSet::from_iter(stated.chain(bound.map(|it| it.source.clone())));
+        let bound = bound_paths(survey, survey.services.iter().chain(&survey.own));
+        let paths = BTreeSet::from_iter(bound.into_iter().map(|it| it.1));
         let ask = async |machine: &Machine| {
             let asked = self.on::<Spellings>(&machine.node, Step::Respell(paths.clone()));
             let reason = match timeout(TIMEOUT, asked).await {

@@ -1,5 +1,6 @@
 # `netctl migrate` with unusual mounts and settings, on one node.
 source "$(dirname "$0")/prelude.sh"
+need restic
 export NETCTL_DOCKER_SOCKET="$PWD/swarm/{name}.sock"
 swarm() { on swarm/n1 "$@"; }
 migrate() { netctl migrate --drain 1s "$@" 2>&1; }
@@ -47,6 +48,11 @@ netctl service rollback cache >&2
 create backup --replicas 0 --mount "type=bind,src=$PWD/n1/volumes,dst=/all,readonly" web:1
 refuses 'backup binds*no longer find the volumes of cache' migrate back cache
 netctl service rm backup >&2
+start backup --replicas 0 --mount "type=bind,src=$PWD/n1/volumes,dst=/all,readonly" web:1
+create watcher --constraint node.hostname==none --mount type=bind,src=/var/run/docker.sock,dst=/socket web:1
+refuses "backup binds*watcher has Docker's socket" migrate back cache
+netctl service rm watcher >&2
+swarm service rm backup >/dev/null
 
 # Writes to the old path fail, and no return deletes those that make the directory again.
 old=$PWD/swarm/n1/volumes/cache/_data
@@ -88,6 +94,9 @@ start writer "${common[@]}" --mount src=writer,dst=/data web:1 \
 eventually in_swarm writer sh -c 'nc -w 1 store 5432 </dev/null && netstat -ltn | grep :80'
 eventually migrate move store writer
 prints last inside store cat /data/rows
+echo password | netctl secret create password - >/dev/null
+netctl backup enable --repository "$PWD/repository" --password-secret password --schedule manual >&2
+refuses "netd's backups of store, writer would end" migrate back store writer
 
 # The swarm enforces no list that it stores, and knows no encryption of a whole cluster.
 swarm network create -d overlay -o netd.allow.from=api listed >/dev/null

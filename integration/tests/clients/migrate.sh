@@ -78,7 +78,7 @@ refuses 'not clear which node has the files of its binds' migrate move idle
 start meshed --replicas 0 --publish 8085:80 web:1
 vip=$(swarm service inspect -f '{{(index .Endpoint.VirtualIPs 0).Addr}}' meshed)
 bridge=$(swarm network inspect -f '{{(index .IPAM.Config 0).Gateway}}' docker_gwbridge)
-swarm service update -d --env-add "PEERS=${vip%/*},$bridge" meshed >/dev/null
+swarm service update -d --env-add "PEERS=${vip%/*},$bridge,10.0.0.0/8" meshed >/dev/null
 refuses "dockerd's bridges*the VIP of meshed*in netd they keep their own addresses" migrate move meshed
 swarm service rm reading idle meshed >/dev/null
 start job --host host:host-gateway --mode replicated-job --mount "type=bind,src=$PWD/shared,dst=/shared" web:1 true
@@ -276,7 +276,7 @@ start anywhere --replicas 0 web:1
 refuses 'n1 takes no tasks only in the swarm' migrate move anywhere
 swarm service rm anywhere >/dev/null
 swarm node update --availability active n1 >/dev/null
-migrate move both >&2
+migrate move both --ignore failover >&2
 refuses 'Read-only' netctl exec both.1 sh -c 'echo >>/etc/hosts'
 docker volume create both >&2
 migrate back both >&2
@@ -429,6 +429,9 @@ eventually grep -q 'switching the ports' progress
 kill -INT $!
 wait $! && fail 'an interrupted move has succeeded'
 prints '*interrupted*repeat this command*' cat progress
+swarm service scale -d loose=0 >/dev/null
+refuses 'loose has 0 replicas in the swarm' migrate back loose --force
+swarm service scale -d loose=1 >/dev/null
 eventually update loose --label-add changed=yes
 refuses 'loose has changed in netd' migrate back loose --force
 migrate move loose >&2

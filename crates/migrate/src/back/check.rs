@@ -13,7 +13,7 @@ use crate::engine::Call;
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase};
 use crate::objects::{Object, items, list, service_of_task, text};
-use crate::plan::{NO_JOURNAL, Remarks, groups};
+use crate::plan::{NO_JOURNAL, Remarks, groups, split_watchers};
 use crate::session::Migration;
 use crate::spec;
 use crate::step::{Sender, Step};
@@ -37,6 +37,11 @@ impl Migration {
             Phase::Moved => {
                 for reason in survey.absences() {
                     remarks.object(&self.options, "nodes", reason);
+                }
+                let returns =
+                    |own: &Object| all.iter().any(|it| it.services.contains_key(own.name()));
+                for reason in split_watchers(&survey.own, returns) {
+                    remarks.object(&self.options, "sockets", reason);
                 }
                 for reason in crate::guards::late_files(group, survey) {
                     remarks.object(&self.options, "files", reason);

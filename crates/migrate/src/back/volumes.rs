@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use api::NodeApi as _;
 
-use crate::data::{binds, has_volumes_by_slot, locate, names};
+use crate::data::{binds, bound_paths, has_volumes_by_slot, locate, names};
 use crate::error::{Error, Result};
 use crate::journal::{Group, Member, Phase, VolumeCopy};
-use crate::objects::{Object, list, text};
+use crate::objects::{Object, list};
 use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
@@ -142,7 +142,7 @@ impl Migration {
         Ok(())
     }
 
-    /// Services that reach the group's volumes by a bind of netd's directory, as backups do.
+    /// Backups of the group's volumes: netd's own, and whatever binds their directories.
     pub(super) async fn check_readers(
         &self,
         survey: &Survey,
@@ -152,27 +152,38 @@ impl Migration {
         let mut volumes = self.netd.cluster_volumes().await?;
         volumes.retain(|own| group.volumes().iter().any(|it| it.name == own.name));
         let spellings = self.spellings(survey).await;
-        for other in survey
-            .own
-            .iter()
-            .filter(|it| !group.services.contains_key(it.name()))
-        {
-            for path in binds(&other.spec).map(|it| text(&it["Source"])) {
-                if volumes
-                    .iter()
-                    .any(|it| spellings.reaches(path, it.mountpoint.as_ref()))
-                {
-                    let name = other.name();
-                    remarks.object(
-                        &self.options,
-                        name,
-                        format!(
-                            "{name} binds {path}, and would no longer find the volumes of {} there",
-                            group.name()
-                        ),
-                    );
-                }
+        let others = survey.own.iter().chain(&survey.services);
+        for (name, path) in bound_paths(
+            survey,
+            others.filter(|it| !group.services.contains_key(it.name())),
+        ) {
+            if volumes
+                .iter()
+                .any(|it| spellings.reaches(&path, it.mountpoint.as_ref()))
+            {
+                remarks.object(
+                    &self.options,
+                    name,
+                    format!(
+                        "{name} binds {path}, and would no longer find the volumes of {} there",
+                        group.name()
+                    ),
+                );
             }
+        }
+        let backups = self.netd.backup_status().await?;
+        let covered = backups.items.iter().filter(|item| {
+            backups.spec.is_some()
+                && !["disabled", "excluded"].contains(&&*item.state)
+                && volumes.iter().any(|it| it.name == item.name)
+        });
+        let covered = list(covered.map(|it| &it.name));
+        if !covered.is_empty() {
+            remarks.object(
+                &self.options,
+                "backups",
+                format!("netd's backups of {covered} would end: arrange others"),
+            );
         }
         Ok(())
     }

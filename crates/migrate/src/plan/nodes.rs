@@ -59,8 +59,9 @@ impl Migration {
         {
             remarks.object(&self.options, "ingress", "only the swarm encrypts its ingress network: run `netctl network update ingress --encrypted`".to_owned());
         }
-        for name in split_watchers(survey, groups) {
-            remarks.object(&self.options, "sockets", format!("{name} has Docker's socket, and would see only the services of its own cluster: move all at once, if it routes, starts or logs others"));
+        let leaves = |service: &Object| groups.iter().any(|it| it.has(&service.id));
+        for reason in split_watchers(&survey.services, leaves) {
+            remarks.object(&self.options, "sockets", reason);
         }
         remarks.notes.extend(groups.iter().flat_map(differences));
         for (_, machine) in survey.members() {
@@ -134,18 +135,23 @@ impl Survey {
     }
 }
 
-/// The swarm's services with Docker's socket, unless no service stays there after the move of `groups`.
-fn split_watchers<'a>(survey: &'a Survey, groups: &[Group]) -> Vec<&'a str> {
+/// An obstacle for each of a cluster's services with Docker's socket, if some of them leave it and others stay.
+pub(crate) fn split_watchers(services: &[Object], leaves: impl Fn(&Object) -> bool) -> Vec<String> {
     let live = || {
-        survey
-            .services
+        services
             .iter()
             .filter(|it| !spec::is_parked(&it.spec) && !spec::is_job(&it.spec))
     };
-    let is_split = live().any(|service| groups.iter().all(|it| !it.has(&service.id)));
+    let is_split = live().any(&leaves) && !live().all(&leaves);
     let watchers = live()
-        .filter(|it| is_split && spec::has_socket(&it.spec) && survey.healthy.contains(&it.id));
-    watchers.map(Object::name).collect()
+        .filter(|it| is_split && spec::has_socket(&it.spec) && spec::replicas(&it.spec) != Some(0));
+    let reason = |it: &Object| {
+        format!(
+            "{} has Docker's socket, and would see only the services of its own cluster: take all stacks at once, if it routes, starts or logs others",
+            it.name()
+        )
+    };
+    watchers.map(reason).collect()
 }
 
 /// The effects that the move of any group of this kind has.

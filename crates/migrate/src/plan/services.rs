@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 pub(super) use self::contents::replaced_configs;
 pub(crate) use self::contents::stated_texts;
 use super::Remarks;
-use crate::data::{binds, has_volumes_by_slot, host_paths, locate, names};
+use crate::data::{binds, bound_paths, has_volumes_by_slot, host_paths, locate, names};
 use crate::journal::Member;
 use crate::objects::{MountPoint, Object, items, list, text};
 use crate::session::Options;
@@ -161,7 +161,7 @@ impl Check<'_> {
             self.remarks.object(self.options, "senders", reason);
         }
         if spec::has_socket(&service.spec) {
-            self.note("by Docker's socket it sees only the cluster that runs it; if it updates or deploys services, move or stop it first");
+            self.note("by Docker's socket it sees only the cluster that runs it; if it updates or deploys services, stop it first; a move of only some stacks needs --ignore sockets");
         }
     }
 
@@ -288,14 +288,13 @@ impl Check<'_> {
             .count()
     }
 
-    /// Without files that only its nodes have, the swarm replaces a task on another node without a loss.
+    /// Without files in local volumes, the swarm may replace a task on another node without a loss: a bind may be on a file server.
     fn failover(&mut self) {
-        let (member, spec) = (&self.member, &self.service.spec);
+        let member = &self.member;
         let has_files = member
             .volumes
             .iter()
-            .any(|it| it.had_files && it.unnamed_at.is_none())
-            || binds(spec).any(|it| it["ReadOnly"] != true);
+            .any(|it| it.had_files && it.unnamed_at.is_none());
         if !has_files
             && !member.is_loose
             && member.running > 0
@@ -503,31 +502,14 @@ impl Check<'_> {
     /// Those that reach its volumes by a bind of dockerd's directory, as backups do.
     fn readers(&mut self) {
         let survey = self.survey;
-        let others = survey
-            .services
-            .iter()
-            .filter(|it| it.id != self.service.id && !spec::is_parked(&it.spec));
-        let of_services = others.flat_map(|other| {
-            host_paths(&other.spec, survey)
-                .into_iter()
-                .map(|it| (other.name(), it))
-        });
-        let containers = survey
-            .containers()
-            .map(|it| it.1)
-            .filter(|it| it.runs() && it.service().is_none());
-        let of_containers = containers.flat_map(|other| {
-            other
-                .mounts
-                .iter()
-                .filter(|it| it.name.is_empty())
-                .map(|it| (other.name(), it.source.clone()))
-        });
         let copies = self.member.volumes.iter();
         let volumes = Vec::from_iter(
             copies.filter_map(|it| survey.machine(&it.node).ok()?.volume(&it.source)),
         );
-        for (reader, path) in of_services.chain(of_containers) {
+        for (reader, path) in bound_paths(
+            survey,
+            survey.services.iter().filter(|it| it.id != self.service.id),
+        ) {
             if volumes
                 .iter()
                 .any(|it| self.around.spellings.reaches(&path, &it.mountpoint))

@@ -56,9 +56,9 @@ impl Check<'_> {
             .flat_map(subnets)
             .filter(|_| is_in_mesh);
         let trusted = ingress.find_map(|subnet| {
-            stated
-                .iter()
-                .find(|it| it.contains(subnet.network()) || subnet.contains(it.ip()))
+            stated.iter().find(|it| {
+                it.prefix() < 32 && (it.contains(subnet.network()) || subnet.contains(it.ip()))
+            })
         });
         if let Some(prefix) = trusted {
             self.remarks.object(self.options, "clients", format!("it names {prefix}, from which the swarm's mesh brings all clients, and in netd they keep their own addresses: first admit those, or trust their proxies"));
@@ -105,7 +105,11 @@ impl Check<'_> {
 
 /// The IPv4 addresses and prefixes in a text. A bare one that ends with 0 is taken for a prefix of 24 bits.
 fn prefixes(text: &str) -> Vec<IpNetwork> {
-    let words = text.split(|it: char| !it.is_ascii_digit() && !"./".contains(it));
+    let lines = text
+        .lines()
+        .filter(|it| !it.to_lowercase().starts_with("no_proxy="));
+    let words =
+        lines.flat_map(|it| it.split(|it: char| !it.is_ascii_digit() && !"./".contains(it)));
     let read = |word: &str| {
         let mut parts = word.trim_start_matches('/').split('/');
         let address = parts.next()?.parse::<IpAddr>().ok()?;
@@ -124,8 +128,7 @@ mod tests {
 
     #[test]
     fn addresses_and_prefixes_are_found_in_urls_and_lists() {
-        let text =
-            "redis://192.0.2.1/0 from 10.0.0.0/8;listen 0.0.0.0:80 allow 10.1.2.0 v1.2.3 0.0.0.0/0";
+        let text = "redis://192.0.2.1/0 from 10.0.0.0/8;listen 0.0.0.0:80 allow 10.1.2.0 v1.2.3 0.0.0.0/0\nNO_PROXY=10.2.0.0/16";
         let found = Vec::from_iter(prefixes(text).iter().map(ToString::to_string));
         assert_eq!(found, ["192.0.2.1/32", "10.0.0.0/8", "10.1.2.0/24"]);
     }
