@@ -75,6 +75,12 @@ fn template(service: &Object, mount: &Value) -> String {
         .replace("{{.Service.Name}}", service.name())
 }
 
+/// Whether a mount has a volume for each slot, by a template that [`names`] does not follow.
+pub(crate) fn hides_slots(service: &Object, mount: &Value) -> bool {
+    let template = template(service, mount);
+    template.contains(".Task.Slot") && template.replacen(SLOT, "", 1).contains("{{")
+}
+
 /// Whether a mount of a service means the volume with this name, in any slot.
 pub(crate) fn names(service: &Object, mount: &Value, name: &str) -> bool {
     let template = template(service, mount);

@@ -360,9 +360,9 @@ impl Migration {
             .await
     }
 
-    /// A reason for each volume that a task of the swarm has had, and none of netd has. `survey` is from before the stop.
+    /// A reason for each volume that a task of the swarm has had, and none of its service has in netd. `survey` is from before the stop.
     async fn idle_volumes(&self, survey: &Survey, group: &Group) -> Result<Vec<String>> {
-        let own = self.netd.cluster_volumes().await?;
+        let (own, tasks) = (self.netd.cluster_volumes().await?, self.netd.tasks().await?);
         let mut reasons = Vec::new();
         for (name, member) in &group.services {
             let is_waived = [name, &format!("tasks:{name}")]
@@ -371,6 +371,11 @@ impl Migration {
             let mounts = Vec::from_iter(survey.tasks(&member.id).flat_map(|(machine, task)| {
                 task.volumes().map(|it| (&machine.node.name, &it.name))
             }));
+            let is_task = |user: &String| {
+                tasks
+                    .iter()
+                    .any(|it| it.service == *name && user.contains(&it.id))
+            };
             let idle = member.volumes.iter().filter(|copy| {
                 // Replicas may gather on fewer nodes.
                 let is_copy = |it: &&api::Volume| {
@@ -378,7 +383,11 @@ impl Migration {
                         && (member.replicas > Some(1) || it.node.as_ref() == Some(&copy.node))
                 };
                 mounts.contains(&(&copy.node, &copy.source))
-                    && own.iter().filter(is_copy).all(|it| it.used_by.is_empty())
+                    && own
+                        .iter()
+                        .filter(is_copy)
+                        .flat_map(|it| &it.used_by)
+                        .all(|it| !is_task(it))
             });
             let idle = idle.filter(|_| member.running > 0 && !is_waived);
             reasons.extend(idle.map(|it| {

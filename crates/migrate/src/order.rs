@@ -87,15 +87,44 @@ pub(crate) fn stop_order(group: &Group, survey: &Survey) -> Vec<Group> {
     })
 }
 
-/// Services without data are first. Among those, and among the others, clients stop before their servers; a cycle goes by rank.
+/// The services to which those that `is_start` are clients, directly or through others.
+fn served(group: &Group, is_start: impl Fn(&str) -> bool) -> BTreeSet<&str> {
+    let mut found = BTreeSet::new();
+    for _ in &group.services {
+        let clients = group
+            .services
+            .iter()
+            .filter(|it| is_start(it.0) || found.contains(&**it.0));
+        let count = found.len();
+        found = clients
+            .flat_map(|it| &it.1.servers)
+            .map(String::as_str)
+            .collect();
+        if found.len() == count {
+            break;
+        }
+    }
+    found
+}
+
+/// Services without data are first, unless they stand between two with data, as a pooler does. Among those, and among the
+/// others, clients stop before their servers; a cycle goes by rank.
 fn parts(group: &Group, rank: impl Fn(&Member) -> Rank) -> Vec<Group> {
     let (mut left, mut parts) = (group.services.clone(), Vec::new());
-    let has_data = |member: &Member| rank(member) != Rank::WithoutData;
+    let has_data = |name: &str| {
+        group
+            .services
+            .get(name)
+            .is_some_and(|it| rank(it) != Rank::WithoutData)
+    };
+    let mut between = served(group, has_data);
+    between.retain(|name| served(group, |it| it == *name).into_iter().any(has_data));
+    let is_late = |name: &str| has_data(name) || between.contains(name);
     loop {
         let key = |(name, member): (&String, &Member)| {
-            let mut alike = left.values().filter(|it| has_data(it) == has_data(member));
-            let has_client = alike.any(|it| it.servers.contains(name));
-            (has_data(member), has_client, rank(member))
+            let mut alike = left.iter().filter(|it| is_late(it.0) == is_late(name));
+            let has_client = alike.any(|it| it.1.servers.contains(name));
+            (is_late(name), has_client, rank(member))
         };
         let Some(first) = left.iter().map(key).min() else {
             return parts;
@@ -138,7 +167,7 @@ mod tests {
     #[test]
     fn clients_stop_before_their_servers_and_all_without_data_first() {
         let services = [
-            ("db", Rank::WithData, "web"),
+            ("db", Rank::WithData, ""),
             ("files", Rank::Backend, "db"),
             ("pooler", Rank::WithoutData, "db"),
             ("web", Rank::WithoutData, "pooler files"),
@@ -152,6 +181,17 @@ mod tests {
         let text = "DB_HOST=tasks.a\npsql -h f\nURL=postgres://app:pw@b/app\nSERVER=http://c\nwait-for d:5432\n\"host\": \"e\"\n\
             POSTGRES_DB=app\nhost app app all md5\nCREATE DATABASE app;";
         assert_eq!(list(hosts(text)), "a, b, c, d, e, f");
+    }
+
+    #[test]
+    fn a_service_without_data_outlasts_a_client_with_data_only_if_it_leads_to_data() {
+        let services = [
+            ("app", Rank::Backend, "pooler mail"),
+            ("db", Rank::WithData, ""),
+            ("mail", Rank::WithoutData, ""),
+            ("pooler", Rank::WithoutData, "db"),
+        ];
+        assert_eq!(order(&services), ["mail", "app", "pooler", "db"]);
     }
 
     #[test]

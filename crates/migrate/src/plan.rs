@@ -201,12 +201,13 @@ fn split_volumes(group: &Group, survey: &Survey) -> BTreeSet<String> {
         volume.is_some_and(|it| it.options.is_empty())
     };
     let obstacle = |own: &VolumeCopy| {
-        let copies = replicated()
-            .flat_map(|(_, it)| &it.volumes)
-            .filter(|it| it.name == own.name);
-        let nodes = BTreeSet::from_iter(copies.map(|it| &it.node));
+        let copies = replicated().flat_map(|(_, it)| &it.volumes);
+        // A global service has a copy on each node, and netd would choose among those with files.
+        let filled = group.volumes().into_iter().filter(|it| it.had_files);
+        let namesakes = copies.chain(filled).filter(|it| it.name == own.name);
+        let nodes = BTreeSet::from_iter(namesakes.map(|it| &it.node));
         (nodes.len() > 1).then(|| format!(
-            "services have separate volumes {} on {}: run them on one node, or give the volumes different names",
+            "services have separate volumes {} on {}, and netd would keep one: run them on one node, give the volumes different names, or remove the copies that you do not need",
             own.name, list(nodes)
         ))
     };

@@ -79,7 +79,7 @@ start meshed --replicas 0 --publish 8085:80 web:1
 vip=$(swarm service inspect -f '{{(index .Endpoint.VirtualIPs 0).Addr}}' meshed)
 bridge=$(swarm network inspect -f '{{(index .IPAM.Config 0).Gateway}}' docker_gwbridge)
 swarm service update -d --env-add "PEERS=${vip%/*},$bridge,10.0.0.0/8" meshed >/dev/null
-refuses "dockerd's bridges*the VIP of meshed*in netd they keep their own addresses" migrate move meshed
+refuses "dockerd's bridges*in netd they keep their own addresses*the VIP of meshed" migrate move meshed
 swarm service rm reading idle meshed >/dev/null
 start job --host host:host-gateway --mode replicated-job --mount "type=bind,src=$PWD/shared,dst=/shared" web:1 true
 refuses 'second writer of*shared*host-gateway is' migrate move job
@@ -87,8 +87,9 @@ swarm network create -d overlay --internal -o com.docker.network.bridge.enable_i
 start closed --replicas 0 --network closed --endpoint-mode dnsrr --publish published=8082,target=8080,mode=host web:1
 refuses 'would be open in netd*ignores enable_icc' migrate move closed
 start slots --mode global --hostname 'mq-{{.Node.ID}}' --mount 'src=of-{{.Task.Slot}},dst=/data' web:1
+start labelled --replicas 0 --mount 'src={{.Node.Hostname}}-{{.Task.Slot}},dst=/data' web:1
 start reader --replicas 0 --mount "type=bind,src=$(swarm info -f '{{.DockerRootDir}}')/volumes,dst=/all,readonly" web:1
-refuses 'reader binds*slots*or a config has an ID*bind has an ID' migrate plan
+refuses 'labelled*slots without a task*reader binds*slots*or a config has an ID*bind has an ID' migrate plan
 start inner --constraint node.hostname==n1 --publish published=8083,target=80,mode=host \
     --mount "src=inner,dst=/data,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=$(swarm volume inspect -f '{{.Mountpoint}}' split)" web:1 httpd -f -p 0.0.0.0:80
 eventually refuses 'it binds*split*port 8083 would refuse IPv6' migrate move inner
@@ -105,7 +106,7 @@ refuses 'plain on n1 lacks the options' migrate move stated
 start logs --replicas 0 --publish published=12201,target=80,protocol=udp,mode=host web:1
 sending() { nsenter "--net=/run/netns/$LAB-n1" bash -c 'exec 3>/dev/udp/127.0.0.1/12201; "$@"' - "$PROGRAMS/netctl" --socket n1.sock "$@"; }
 refuses 'processes of n1*12201/udp' sending migrate move logs
-swarm service rm taker stated keeper logs inner on-n1 on-n2 job closed slots reader >/dev/null
+swarm service rm taker stated keeper logs inner on-n1 on-n2 job closed slots labelled reader >/dev/null
 echo other | netctl secret create name - >/dev/null
 netctl node update --availability pause n2 >/dev/null
 refuses 'n2 stays "pause"*secret name has other data' migrate prepare
@@ -256,6 +257,28 @@ migrate move quiet | { grep -q 'stopping the swarm' && daemon kill n2 && sleep 2
 eventually migrate back quiet
 eventually prints current in_swarm n2 quiet ls /data
 swarm service rm quiet >/dev/null
+
+# A single task does not follow the copies of a global service.
+start single --constraint node.labels.disk==fast --mount src=common,dst=/data web:1
+eventually in_swarm n2 single touch /data/row
+swarm node update --label-add disk=fast n1 >/dev/null
+netctl node update --label-add disk=fast n1 >/dev/null
+start shipper --mode global --mount src=common,dst=/data web:1
+eventually in_swarm n1 shipper touch /data/other
+refuses 'separate volumes common on n1, n2' migrate move single shipper
+in_swarm n1 shipper rm /data/other
+eventually prints 2/2 swarm service ls -f name=shipper --format '{{.Replicas}}'
+rm -f progress
+"$PROGRAMS/netctl" --socket n1.sock migrate move single shipper 2>progress &
+eventually grep -q "starting netd's tasks" progress
+kill -INT $!
+wait $! && fail 'an interrupted move has succeeded'
+migrate back single shipper --force >&2
+prints "*node.id==$(swarm node inspect -f '{{.ID}}' n2)*" swarm service inspect -f '{{.Spec.TaskTemplate.Placement.Constraints}}' single
+swarm service rm single shipper >/dev/null
+swarm node update --label-rm disk n1 >/dev/null
+netctl node update --label-rm disk n1 >/dev/null
+rm progress
 
 # Of two copies, the swarm gets that of the last task.
 start pair --replicas 2 --replicas-max-per-node 1 --mount src=pair,dst=/data web:1

@@ -94,8 +94,10 @@ impl Migration {
             {
                 rename_like(member, locate(service, survey).member.volumes);
             }
-            copies.retain(|it| may_have_used((name, member), it, &tasks));
-            relocate(member, &copies, spec::is_global(&service.spec));
+            let (is_global, has_moved) =
+                (spec::is_global(&service.spec), group.phase == Phase::Moved);
+            copies.retain(|it| is_global || may_have_used((name, member), it, &tasks, has_moved));
+            relocate(member, &copies, is_global);
             if group.phase == Phase::Moved {
                 note_files(member, &copies);
             }
@@ -233,20 +235,23 @@ fn places(survey: &Survey, service: &Object, mut nodes: BTreeSet<String>) -> BTr
     nodes
 }
 
-/// Readers make empty copies on nodes where a service with fixed nodes has never run.
+/// Other services make copies on nodes where this one has never run. Until the end of a move, netd may even take one for the data.
 fn may_have_used(
     (name, member): (&str, &Member),
     copy: &api::Volume,
     tasks: &[api::cluster::Task],
+    has_moved: bool,
 ) -> bool {
     let node = copy.node.as_deref().unwrap_or_default();
-    member.nodes.is_empty()
+    let is_new = member.volumes.iter().all(|it| it.name != copy.name);
+    let has_owner = copy
+        .ownership
+        .as_ref()
+        .is_some_and(|it| !it.owner.is_empty());
+    member.nodes.is_empty() && is_new
         || member.nodes.contains(node)
         || member.volumes.iter().any(|it| it.node == node)
-        || copy
-            .ownership
-            .as_ref()
-            .is_some_and(|it| !it.owner.is_empty())
+        || has_moved && has_owner
         || tasks.iter().any(|it| it.service == name && it.node == node)
 }
 

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::Check;
-use crate::data::binds;
+use crate::data::{binds, hides_slots};
 use crate::objects::{Object, items, text};
 use crate::spec;
 
@@ -34,6 +34,9 @@ impl Check<'_> {
             .map(|it| text(&it["Source"]));
         if sources.any(|it| changes(it) || it.contains(".Task.ID") || it.contains(".Task.Name")) {
             self.object("the name of a volume or a bind has an ID, or another value that changes: its tasks would start with an empty one");
+        }
+        if spec::named_volumes(spec).any(|it| hides_slots(self.service, it)) {
+            self.object("the names of its volumes have the slot and other placeholders, so those of slots without a task would stay behind: first scale it up to all");
         }
         let has_data =
             !self.member.volumes.is_empty() || binds(spec).any(|it| it["ReadOnly"] != true);
