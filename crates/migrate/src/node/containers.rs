@@ -144,9 +144,21 @@ fn processes(proc: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     Ok(all.map(|it| (read(it.join("cgroup")), it)).collect())
 }
 
+/// The oldest process of a container. Others may end at any time, and numbers wrap around.
 fn find<'a>(processes: &'a [(String, PathBuf)], container: &Container) -> Option<&'a Path> {
-    let found = processes.iter().find(|it| it.0.contains(&container.id));
-    found.map(|it| it.1.as_path())
+    /// In `proc_pid_stat(5)`, counted from the end of the name.
+    const START_TIME: usize = 19;
+    let own = processes.iter().filter(|it| it.0.contains(&container.id));
+    let timed = own.filter_map(|(_, process)| {
+        let stat = read(process.join("stat"));
+        let start = stat
+            .rsplit_once(')')?
+            .1
+            .split_whitespace()
+            .nth(START_TIME)?;
+        Some((start.parse::<u64>().ok()?, process.as_path()))
+    });
+    Some(timed.min()?.1)
 }
 
 /// The published ports at which dockerd's proxy passes IPv6 clients on to a server without IPv6.
@@ -259,6 +271,30 @@ fn link_logs(from: &Path, to: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_container_is_read_through_its_oldest_process() {
+        let proc = tempfile::tempdir().unwrap();
+        let process = |number: &str, start: Option<u64>| {
+            let path = proc.path().join(number);
+            fs::create_dir(&path).unwrap();
+            if let Some(start) = start {
+                let stat = format!("{number} (a) b) S {}{start} 0", "0 ".repeat(18));
+                fs::write(path.join("stat"), stat).unwrap();
+            }
+            ("0::/docker/abc".to_owned(), path)
+        };
+        let all = [
+            process("300", None),
+            process("301", Some(900)),
+            process("32000", Some(80)),
+        ];
+        let container = Container {
+            id: "abc".to_owned(),
+            ..Container::default()
+        };
+        assert_eq!(find(&all, &container), Some(&*all[2].1));
+    }
 
     #[test]
     fn a_mount_is_covered_by_one_at_or_above_its_point_on_which_it_does_not_stand() {
