@@ -286,7 +286,7 @@ impl Migration {
             .filter(|it| !spec::is_job(&it.spec))
         {
             let mut volumes = group.services[service.name()].volumes.iter();
-            if volumes.all(|it| survey.is_remote(it)) {
+            if volumes.all(|it| spec::is_remote(&service.spec, &it.name)) {
                 self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
                     .await?;
             }
@@ -325,7 +325,7 @@ impl Migration {
                 .volumes
                 .iter()
                 .filter(|it| it.unnamed_at.is_some() || !spec::is_global(&service.spec))
-                .filter(|it| !survey.is_remote(it))
+                .filter(|it| !spec::is_remote(&service.spec, &it.name))
             {
                 let mount = volume
                     .unnamed_at

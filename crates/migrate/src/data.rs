@@ -229,7 +229,7 @@ pub(crate) fn bound_paths<'a>(
     of_services.chain(of_containers).collect()
 }
 
-/// netd follows a volume by itself only if one task has it by name, and for writing.
+/// netd follows a volume by itself only if one task has it by name, and no global service makes copies of it.
 fn has_loose_copy(spec: &Value, member: &Member, survey: &Survey) -> bool {
     let has_replicas = spec::replicas(spec).is_some_and(|it| it > 1);
     member.volumes.iter().any(|it| {
@@ -241,7 +241,12 @@ fn has_loose_copy(spec: &Value, member: &Member, survey: &Survey) -> bool {
     }) || spec::named_volumes(spec).any(|it| {
         let source = text(&it["Source"]);
         let runs = spec["Mode"]["ReplicatedJob"]["MaxConcurrent"].as_u64();
+        let mut global = survey
+            .services
+            .iter()
+            .filter(|it| spec::is_global(&it.spec));
         source.contains(".Node.")
+            || global.any(|other| spec::named_volumes(&other.spec).any(|it| it["Source"] == source))
             || !it["VolumeOptions"]["Labels"][SCOPE_LABEL].is_null()
             || (has_replicas || runs > Some(1)) && !source.contains(".Task.Slot")
     })
@@ -285,6 +290,10 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
             }
         }
     }
+    let mounted = found.member.volumes.iter();
+    found.member.mounted = mounted
+        .map(|it| (it.node.clone(), it.source.clone()))
+        .collect();
     found.add_idle_volumes(service, survey);
     found.add_host_volumes(service, survey);
     for mount in spec::returned_mounts(spec).filter(|_| tasks.is_empty()) {

@@ -356,21 +356,17 @@ impl Migration {
         self.note_specs(group).await?;
         journal.enter(&self.netd, group, Phase::Switching).await?;
         self.await_health(survey, group).await?;
-        self.until(async || self.idle_volumes(survey, group).await)
-            .await
+        self.until(async || self.idle_volumes(group).await).await
     }
 
-    /// A reason for each volume that a task of the swarm has had, and none of its service has in netd. `survey` is from before the stop.
-    async fn idle_volumes(&self, survey: &Survey, group: &Group) -> Result<Vec<String>> {
+    /// A reason for each volume that a task of the swarm has had, and none of its service has in netd.
+    async fn idle_volumes(&self, group: &Group) -> Result<Vec<String>> {
         let (own, tasks) = (self.netd.cluster_volumes().await?, self.netd.tasks().await?);
         let mut reasons = Vec::new();
         for (name, member) in &group.services {
-            let is_waived = [name, &format!("tasks:{name}")]
+            let is_waived = [format!("volumes:{name}"), format!("tasks:{name}")]
                 .iter()
                 .any(|it| self.options.ignore.contains(it));
-            let mounts = Vec::from_iter(survey.tasks(&member.id).flat_map(|(machine, task)| {
-                task.volumes().map(|it| (&machine.node.name, &it.name))
-            }));
             let is_task = |user: &String| {
                 tasks
                     .iter()
@@ -382,7 +378,9 @@ impl Migration {
                     it.name == copy.name
                         && (member.replicas > Some(1) || it.node.as_ref() == Some(&copy.node))
                 };
-                mounts.contains(&(&copy.node, &copy.source))
+                member
+                    .mounted
+                    .contains(&(copy.node.clone(), copy.source.clone()))
                     && own
                         .iter()
                         .filter(is_copy)
@@ -392,7 +390,7 @@ impl Migration {
             let idle = idle.filter(|_| member.running > 0 && !is_waived);
             reasons.extend(idle.map(|it| {
                 format!(
-                    "{name} runs without its volume {} on {} (or use --ignore {name})",
+                    "{name} runs without its volume {} on {} (or use --ignore volumes:{name})",
                     it.name, it.node
                 )
             }));

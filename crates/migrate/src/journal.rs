@@ -92,6 +92,9 @@ pub(crate) struct Member {
     #[serde(default)]
     pub(crate) is_loose: bool,
     pub(crate) volumes: BTreeSet<VolumeCopy>,
+    /// Those that its tasks have had, by node and name in dockerd.
+    #[serde(default)]
+    pub(crate) mounted: BTreeSet<(String, String)>,
     /// The TCP ports on which all its tasks have listened.
     #[serde(default)]
     pub(crate) listeners: BTreeSet<u16>,

@@ -156,11 +156,10 @@ impl Volume {
         !is_unnamed(&self.name) && (self.has_files || self.is_device() || self.driver != "local")
     }
 
-    /// Whether its device names a server, as `:/export` or `//host/share` do.
     pub(crate) fn is_remote(&self) -> bool {
         self.options
             .get("device")
-            .is_some_and(|it| it.starts_with("//") || it.contains(':') && !it.starts_with('/'))
+            .is_some_and(|it| names_server(it))
     }
 
     /// The directory of one with `o=bind`.
@@ -168,6 +167,11 @@ impl Volume {
         let is_bind = self.is_device() && self.options.get("o")?.contains("bind");
         Some(self.options.get("device").filter(|_| is_bind)?)
     }
+}
+
+/// Whether a device is like `:/export` or `//host/share`.
+pub(crate) fn names_server(device: &str) -> bool {
+    device.starts_with("//") || device.contains(':') && !device.starts_with('/')
 }
 
 /// Whether dockerd has made up the name of a volume.

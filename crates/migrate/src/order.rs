@@ -122,9 +122,10 @@ fn parts(group: &Group, rank: impl Fn(&Member) -> Rank) -> Vec<Group> {
     let is_late = |name: &str| has_data(name) || between.contains(name);
     loop {
         let key = |(name, member): (&String, &Member)| {
-            let mut alike = left.iter().filter(|it| is_late(it.0) == is_late(name));
-            let has_client = alike.any(|it| it.1.servers.contains(name));
-            (is_late(name), has_client, rank(member))
+            let clients = left.iter().filter(|it| it.1.servers.contains(name));
+            let clients = Vec::from_iter(clients.filter(|it| is_late(it.0) == is_late(name)));
+            let has_peer = clients.iter().any(|it| rank(it.1) == rank(member));
+            (is_late(name), !clients.is_empty(), rank(member), has_peer)
         };
         let Some(first) = left.iter().map(key).min() else {
             return parts;
@@ -198,5 +199,11 @@ mod tests {
     fn a_cycle_stops_by_rank() {
         let services = [("app", Rank::WithData, "db"), ("db", Rank::Backend, "app")];
         assert_eq!(order(&services), ["app", "db"]);
+        let services = [
+            ("db", Rank::WithData, "web"),
+            ("pooler", Rank::WithoutData, "db"),
+            ("web", Rank::WithoutData, "pooler"),
+        ];
+        assert_eq!(order(&services), ["web", "pooler", "db"]);
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 pub(crate) use self::fingerprint::{fingerprint, origin};
 use crate::journal::Member;
-use crate::objects::{Object, items, text};
+use crate::objects::{Object, items, names_server, text};
 use crate::survey::{Survey, attachments};
 
 /// A constraint that no node meets. It also holds against tools that scale services.
@@ -40,6 +40,21 @@ pub(crate) fn returned_mounts(spec: &Value) -> impl Iterator<Item = &Value> {
 
 pub(crate) fn named_volumes(spec: &Value) -> impl Iterator<Item = &Value> {
     mounts(spec).filter(|it| it["Type"] == "volume" && !text(&it["Source"]).is_empty())
+}
+
+/// Whether the mount of a volume leads every node to the same server.
+pub(crate) fn is_remote(spec: &Value, volume: &str) -> bool {
+    let mut mounts = named_volumes(spec).filter(|it| it["Source"] == volume);
+    mounts.any(|it| {
+        names_server(text(
+            &it["VolumeOptions"]["DriverConfig"]["Options"]["device"],
+        ))
+    })
+}
+
+/// Whether a return has left it only the node with this ID.
+pub(crate) fn is_pinned_to(spec: &Value, node: &str) -> bool {
+    spec["Labels"][PINS] == format!("node.id=={node}")
 }
 
 pub(crate) fn has_socket(spec: &Value) -> bool {

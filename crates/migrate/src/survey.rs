@@ -9,7 +9,6 @@ use serde_json::Value;
 
 use crate::engine::Call;
 use crate::error::{Error, Result};
-use crate::journal::VolumeCopy;
 use crate::objects::{Container, Object, Volume, items, list, text};
 use crate::session::Migration;
 use crate::step::{Facts, Sender, Step};
@@ -110,12 +109,6 @@ impl Survey {
     pub(crate) fn has_files(&self, node: &str, volume: &str) -> bool {
         self.machine(node)
             .is_ok_and(|it| it.volume(volume).is_some_and(|it| it.has_files))
-    }
-
-    /// Whether every node would find the same files.
-    pub(crate) fn is_remote(&self, copy: &VolumeCopy) -> bool {
-        self.machine(&copy.node)
-            .is_ok_and(|it| it.volume(&copy.source).is_some_and(Volume::is_remote))
     }
 
     /// A service of netd.

@@ -115,7 +115,7 @@ netctl secret rm name >/dev/null
 
 # Each request is open for a while, so that some span the switch.
 request() { outside bash -c "exec 3<>/dev/tcp/$NODE/8080; sleep 0.2; printf 'GET / HTTP/1.0\r\n\r\n' >&3; timeout 10 cat <&3" | grep 'from an image'; }
-until [[ -e stop ]]; do request || echo failed; done &>answers &
+until [[ -e stop ]]; do request || date '+failed at %T'; done &>answers &
 client=$!
 trap "kill $client" EXIT
 netctl migrate --drain 4s move web >&2
@@ -267,6 +267,9 @@ start shipper --mode global --mount src=common,dst=/data web:1
 eventually in_swarm n1 shipper touch /data/other
 refuses 'separate volumes common on n1, n2' migrate move single shipper
 in_swarm n1 shipper rm /data/other
+start asleep --replicas 0 --mount src=common,dst=/data web:1
+refuses 'asleep: without a task it is not clear whether its volumes on n1, n2' migrate move single shipper asleep
+swarm service rm asleep >/dev/null
 eventually prints 2/2 swarm service ls -f name=shipper --format '{{.Replicas}}'
 rm -f progress
 "$PROGRAMS/netctl" --socket n1.sock migrate move single shipper 2>progress &

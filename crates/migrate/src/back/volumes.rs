@@ -32,26 +32,7 @@ impl Migration {
                     || spec::named_volumes(&service.spec).any(|it| names(service, it, &volume.name))
             };
             let mut copies = Vec::from_iter(all.iter().filter(is_meant));
-            let is_silent = |node: &String| {
-                survey
-                    .machines
-                    .iter()
-                    .any(|it| it.node.name == *node && it.fault.is_some())
-            };
-            // A machine whose dockerd is ready lives, and the swarm may start a task beside netd's.
-            let has_hidden_node = survey.nodes.iter().any(|it| {
-                it.status["State"] == "ready" && survey.members().all(|known| known.0.id != it.id)
-            });
-            let writes = !member.volumes.is_empty()
-                || has_hidden_node && binds(&service.spec).any(|it| it["ReadOnly"] != true);
-            if let Some(task) = tasks.iter().find(|it| {
-                it.service == *name && it.state == "running" && is_silent(&it.node) && writes
-            }) {
-                return Err(Error::blocked(format!(
-                    "{} may still write on {}, which does not answer",
-                    task.name, task.node
-                )));
-            }
+            check_silent_writers((name, member), service, survey, &tasks)?;
             if group.phase == Phase::Moved
                 && let Some(own) = survey.own.iter().find(|it| it.name() == name)
             {
@@ -94,9 +75,21 @@ impl Migration {
             {
                 rename_like(member, locate(service, survey).member.volumes);
             }
-            let (is_global, has_moved) =
-                (spec::is_global(&service.spec), group.phase == Phase::Moved);
-            copies.retain(|it| is_global || may_have_used((name, member), it, &tasks, has_moved));
+            let is_global = spec::is_global(&service.spec);
+            // Until the end of a move, netd may take another service's copy for the data.
+            let follows_owner = |name: &str| {
+                let is_there = |it: &VolumeCopy| {
+                    it.name == name
+                        && all
+                            .iter()
+                            .any(|own| own.name == name && own.node.as_ref() == Some(&it.node))
+                };
+                group.phase == Phase::Moved
+                    || group.has_taken && !member.volumes.iter().any(is_there)
+            };
+            copies.retain(|it| {
+                is_global || may_have_used((name, member), it, &tasks, follows_owner(&it.name))
+            });
             relocate(member, &copies, is_global);
             if group.phase == Phase::Moved {
                 note_files(member, &copies);
@@ -222,6 +215,37 @@ impl Migration {
     }
 }
 
+/// Fails if a task of netd may write on a node that cannot be asked.
+fn check_silent_writers(
+    (name, member): (&str, &Member),
+    service: &Object,
+    survey: &Survey,
+    tasks: &[api::cluster::Task],
+) -> Result<()> {
+    let is_silent = |node: &String| {
+        survey
+            .machines
+            .iter()
+            .any(|it| it.node.name == *node && it.fault.is_some())
+    };
+    // A machine whose dockerd is ready lives, and the swarm may start a task beside netd's.
+    let has_hidden_node = survey.nodes.iter().any(|it| {
+        it.status["State"] == "ready" && survey.members().all(|known| known.0.id != it.id)
+    });
+    let writes = !member.volumes.is_empty()
+        || has_hidden_node && binds(&service.spec).any(|it| it["ReadOnly"] != true);
+    if let Some(task) = tasks
+        .iter()
+        .find(|it| it.service == name && it.state == "running" && is_silent(&it.node) && writes)
+    {
+        return Err(Error::blocked(format!(
+            "{} may still write on {}, which does not answer",
+            task.name, task.node
+        )));
+    }
+    Ok(())
+}
+
 /// Those of the nodes of its tasks on which a service without data starts in the swarm. Reservations alone need no inactive one.
 fn places(survey: &Survey, service: &Object, mut nodes: BTreeSet<String>) -> BTreeSet<String> {
     if !survey.is_on_host(service) && spec::host_ports(&service.spec).next().is_none() {
@@ -235,12 +259,12 @@ fn places(survey: &Survey, service: &Object, mut nodes: BTreeSet<String>) -> BTr
     nodes
 }
 
-/// Other services make copies on nodes where this one has never run. Until the end of a move, netd may even take one for the data.
+/// Other services make copies on nodes where this one has never run.
 fn may_have_used(
     (name, member): (&str, &Member),
     copy: &api::Volume,
     tasks: &[api::cluster::Task],
-    has_moved: bool,
+    follows_owner: bool,
 ) -> bool {
     let node = copy.node.as_deref().unwrap_or_default();
     let is_new = member.volumes.iter().all(|it| it.name != copy.name);
@@ -251,7 +275,7 @@ fn may_have_used(
     member.nodes.is_empty() && is_new
         || member.nodes.contains(node)
         || member.volumes.iter().any(|it| it.node == node)
-        || has_moved && has_owner
+        || follows_owner && has_owner
         || tasks.iter().any(|it| it.service == name && it.node == node)
 }
 

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod contents;
+mod places;
 mod templates;
 
 use std::collections::BTreeSet;
@@ -73,6 +74,7 @@ pub(super) fn examine(
     check.tasks();
     check.placement();
     check.nodes();
+    check.idle_data();
     check.failover();
     check.addresses();
     check.volumes(&around.volumes);
@@ -272,39 +274,6 @@ impl Check<'_> {
                     format!("it runs on {name}, which takes no tasks of netd: make it active"),
                 );
             }
-        }
-        if self.member.nodes.is_empty()
-            && !spec::is_global(&service.spec)
-            && self.allowed_nodes() > 1
-            && binds(&service.spec).any(|it| it["ReadOnly"] != true)
-        {
-            self.remarks.object(self.options, service.name(), "without a task it is not clear which node has the files of its binds: give it a constraint for one".to_owned());
-        }
-    }
-
-    fn allowed_nodes(&self) -> usize {
-        let all = self.survey.members();
-        all.filter(|it| spec::allows(&self.service.spec, it.0))
-            .count()
-    }
-
-    /// Without files in local volumes, the swarm may replace a task on another node without a loss: a bind may be on a file server.
-    fn failover(&mut self) {
-        let member = &self.member;
-        let has_files = member
-            .volumes
-            .iter()
-            .any(|it| it.had_files && it.unnamed_at.is_none());
-        if !has_files
-            && !member.is_loose
-            && member.running > 0
-            && (1..self.allowed_nodes()).contains(&member.nodes.len())
-        {
-            let reason = format!(
-                "its mounts keep it on {}, and netd would not replace its tasks on other nodes after a failure: give it a constraint, or remove netd's after the move",
-                list(&member.nodes)
-            );
-            self.remarks.object(self.options, "failover", reason);
         }
     }
 

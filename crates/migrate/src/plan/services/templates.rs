@@ -38,6 +38,14 @@ impl Check<'_> {
         if spec::named_volumes(spec).any(|it| hides_slots(self.service, it)) {
             self.object("the names of its volumes have the slot and other placeholders, so those of slots without a task would stay behind: first scale it up to all");
         }
+        let is_by_both = |it: &Value| {
+            [".Node.", SLOT]
+                .iter()
+                .all(|part| text(&it["Source"]).contains(part))
+        };
+        if spec::named_volumes(spec).any(is_by_both) && self.member.nodes.len() > 1 {
+            self.block("the names of its volumes have the node and the slot, and slots may change nodes: make each a service with a constraint");
+        }
         let has_data =
             !self.member.volumes.is_empty() || binds(spec).any(|it| it["ReadOnly"] != true);
         let stated = json!([

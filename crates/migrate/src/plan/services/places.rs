@@ -1,0 +1,69 @@
+//! The nodes to which the files of a service tie it.
+
+use std::collections::BTreeSet;
+
+use super::Check;
+use crate::data::{binds, has_volumes_by_slot, names};
+use crate::objects::{Object, Volume, list};
+use crate::spec;
+use crate::survey::Machine;
+
+impl<'a> Check<'a> {
+    fn allowed(&self) -> impl Iterator<Item = (&'a Object, &'a Machine)> + use<'a> {
+        let spec = &self.service.spec;
+        self.survey.members().filter(|it| spec::allows(spec, it.0))
+    }
+
+    /// Only a running task shows which files count.
+    pub(super) fn idle_data(&mut self) {
+        let (service, member, spec) = (self.service, &self.member, &self.service.spec);
+        if spec::is_global(spec) || self.survey.tasks(&service.id).next().is_some() {
+            return;
+        }
+        if member.nodes.is_empty()
+            && self.allowed().count() > 1
+            && binds(spec).any(|it| it["ReadOnly"] != true)
+        {
+            self.remarks.object(self.options, service.name(), "without a task it is not clear which node has the files of its binds: give it a constraint for one".to_owned());
+        }
+        let has_data = |volume: &Volume| {
+            (volume.has_files || volume.is_device() && !volume.is_remote())
+                && spec::named_volumes(spec).any(|it| names(service, it, &volume.name))
+        };
+        let is_local = |node: &str| {
+            member
+                .volumes
+                .iter()
+                .any(|it| it.node == node && !spec::is_remote(spec, &it.name))
+        };
+        let places = self.allowed().filter(|(theirs, machine)| {
+            machine.facts.volumes.iter().any(has_data)
+                || is_local(&machine.node.name)
+                || spec::is_pinned_to(spec, &theirs.id)
+        });
+        let places = BTreeSet::from_iter(places.map(|it| &it.1.node.name));
+        if places.len() > 1 && !has_volumes_by_slot(spec) {
+            self.remarks.object(self.options, "copies", format!("without a task it is not clear whether its volumes on {} count: start one, or give it a constraint", list(places)));
+        }
+    }
+
+    /// Without files in local volumes, the swarm may replace a task on another node without a loss: a bind may be on a file server.
+    pub(super) fn failover(&mut self) {
+        let member = &self.member;
+        let has_files = member
+            .volumes
+            .iter()
+            .any(|it| it.had_files && it.unnamed_at.is_none());
+        if !has_files
+            && !member.is_loose
+            && member.running > 0
+            && (1..self.allowed().count()).contains(&member.nodes.len())
+        {
+            let reason = format!(
+                "its mounts keep it on {}, and netd would not replace its tasks on other nodes after a failure: give it a constraint, or remove netd's after the move",
+                list(&member.nodes)
+            );
+            self.remarks.object(self.options, "failover", reason);
+        }
+    }
+}
