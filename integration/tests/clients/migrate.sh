@@ -456,7 +456,7 @@ kill -INT $!
 wait $! && fail 'an interrupted move has succeeded'
 prints '*interrupted*repeat this command*' cat progress
 swarm service scale -d loose=0 >/dev/null
-refuses 'loose has 0 replicas in the swarm' migrate back loose --force
+refuses 'loose has 0 replicas in the swarm' migrate back loose --force --ignore guest
 swarm service scale -d loose=1 >/dev/null
 eventually update loose --label-add changed=yes
 refuses 'loose has changed in netd' migrate back loose --force
