@@ -32,6 +32,7 @@ mod order;
 mod plan;
 mod prepare;
 mod room;
+mod servers;
 mod session;
 mod spec;
 mod spellings;

@@ -43,7 +43,7 @@ impl Migration {
             [member.listeners, member.local_listeners] =
                 [common, local].map(|it| it.into_iter().flatten().filter(is_fixed).collect());
         }
-        crate::order::note_servers(survey, &all, group);
+        crate::servers::note_servers(survey, &all, group);
         Ok(())
     }
 
