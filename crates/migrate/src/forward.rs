@@ -17,6 +17,7 @@ use serde_json::Value;
 use crate::data::{foreign_users, locate, other_copies};
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
+use crate::guards::late_files;
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::items;
 use crate::plan::{Remarks, groups, removed, select};
@@ -94,6 +95,10 @@ impl Migration {
     async fn park_again(&self, survey: &Survey, group: &Group) -> Result<()> {
         refuse(removed(group, survey).map(|it| it.1).collect())?;
         let mut remarks = Remarks::default();
+        // As after a restore of netd's cluster from before a return.
+        for reason in late_files(group, survey) {
+            remarks.object(&self.options, "files", reason);
+        }
         for own in self
             .netd
             .services()

@@ -1,4 +1,4 @@
-//! Volumes that have had files, and are empty. A prune may take one while a command is interrupted, and a container may make a new one.
+//! Losses while a command is interrupted: a prune may take a volume, a container may make an empty one, and an operator may stop tasks.
 
 use api::NodeApi as _;
 
@@ -6,7 +6,9 @@ use crate::error::{Result, refuse};
 use crate::journal::{Group, Phase, VolumeCopy};
 use crate::plan::Remarks;
 use crate::session::Migration;
+use crate::spec;
 use crate::survey::Survey;
+use crate::switch::Side;
 
 impl Migration {
     /// Refuses an interrupted move if neither daemon has the files of a volume.
@@ -26,6 +28,32 @@ impl Migration {
                 && !own.iter().any(is_taken)
         });
         self.refuse_losses(lost.map(|it| (&it.source, it)).collect())
+    }
+
+    /// While both clusters have run a service, the operator may have scaled it to 0 in the one that is to keep it.
+    pub(crate) fn check_scaled(
+        &self,
+        side: Side<'_>,
+        survey: &Survey,
+        group: &Group,
+    ) -> Result<()> {
+        let mut remarks = Remarks::default();
+        let is_in_both =
+            !group.stops_first && matches!(group.phase, Phase::Switching | Phase::Resuming);
+        for (name, member) in group.services.iter().filter(|_| is_in_both) {
+            let (own, theirs) = (survey.own(name), survey.service(&member.id));
+            let (kept, ended, place) = match side {
+                Side::Netd => (own, theirs, "netd"),
+                Side::Swarm(_) => (theirs, own, "the swarm"),
+            };
+            if kept
+                .is_some_and(|it| !spec::is_parked(&it.spec) && spec::replicas(&it.spec) == Some(0))
+                && ended.is_some_and(|it| spec::replicas(&it.spec) > Some(0))
+            {
+                remarks.object(&self.options, name, format!("{name} has 0 replicas in {place}, and this would stop its only tasks: scale it up there"));
+            }
+        }
+        refuse(remarks.blockers.into_iter().collect())
     }
 
     /// Refuses a start in the swarm if dockerd lacks the files of a volume.

@@ -227,7 +227,14 @@ pub(crate) fn resume(spec: &mut Value, survey: &Survey, member: &Member) {
             .members()
             .map(|(it, machine)| (&machine.node.name, &it.id)),
     );
-    added.retain(|it| !stated.contains(it));
+    // A name outlasts a node's leaving and joining again.
+    let is_by_name = |node: &Object| {
+        let pin = format!("node.hostname=={}", text(&node.description["Hostname"]));
+        stated.iter().any(|it| it.replace(' ', "") == pin)
+    };
+    let named = survey.members().find(|it| is_by_name(it.0));
+    let is_stated = named.is_some_and(|it| nodes.iter().eq([&it.1.node.name]));
+    added.retain(|it| !is_stated && !stated.contains(it));
     set_label(
         spec,
         PINS,

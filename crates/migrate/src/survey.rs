@@ -87,6 +87,14 @@ impl Survey {
         })
     }
 
+    /// The nodes of netd that are not in the swarm.
+    pub(crate) fn outsiders(&self) -> impl Iterator<Item = &Node> {
+        let all = self
+            .reachable()
+            .filter(|machine| self.nodes.iter().all(|it| it.id != machine.swarm_id()));
+        all.map(|it| &it.node)
+    }
+
     /// The labels that a node gets in netd. They are only added, and only until the first move: a change could stop tasks.
     pub(crate) fn copied_labels(
         &self,

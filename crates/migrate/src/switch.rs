@@ -13,10 +13,9 @@ use serde_json::{Value, json};
 
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
-use crate::journal::{Group, Phase};
+use crate::journal::Group;
 use crate::objects::{Container, Object, items, text};
 use crate::order::stop_order;
-use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;
@@ -78,32 +77,6 @@ impl Migration {
                 other => return other.map(drop),
             }
         }
-    }
-
-    /// While both clusters have run a service, the operator may have scaled it to 0 in the one that is to keep it.
-    pub(crate) fn check_scaled(
-        &self,
-        side: Side<'_>,
-        survey: &Survey,
-        group: &Group,
-    ) -> Result<()> {
-        let mut remarks = Remarks::default();
-        let is_in_both =
-            !group.stops_first && matches!(group.phase, Phase::Switching | Phase::Resuming);
-        for (name, member) in group.services.iter().filter(|_| is_in_both) {
-            let (own, theirs) = (survey.own(name), survey.service(&member.id));
-            let (kept, ended, place) = match side {
-                Side::Netd => (own, theirs, "netd"),
-                Side::Swarm(_) => (theirs, own, "the swarm"),
-            };
-            if kept
-                .is_some_and(|it| !spec::is_parked(&it.spec) && spec::replicas(&it.spec) == Some(0))
-                && ended.is_some_and(|it| spec::replicas(&it.spec) > Some(0))
-            {
-                remarks.object(&self.options, name, format!("{name} has 0 replicas in {place}, and this would stop its only tasks: scale it up there"));
-            }
-        }
-        refuse(remarks.blockers.into_iter().collect())
     }
 
     /// Waits until a cluster runs as many healthy tasks as the swarm had before the move.

@@ -59,7 +59,7 @@ old=$PWD/swarm/n1/volumes/cache/_data
 refuses 'Not a directory' mkdir -p "$old/late"
 rm "$old" && mkdir "$old" && echo late >"$old/late"
 prints '*something still writes to*' migrate status
-refuses 'something still writes to*--ignore files' migrate back cache
+for verb in move back; do refuses 'something still writes to*--ignore files' migrate $verb cache; done
 migrate back cache --ignore files >&2
 prints late cat swarm/n1/moved-files/cache/_data.old-1/late
 ln -s "$PWD/swarm/n1" docker-link
@@ -87,16 +87,19 @@ docker image inspect 127.0.0.1:5000/pulled:1 >/dev/null
 # A server with a published port outlasts a client without one.
 swarm network create -d overlay rows >/dev/null
 common=(--network rows --endpoint-mode dnsrr --stop-signal TERM)
-start store "${common[@]}" -p mode=host,target=5432,published=5432 --mount src=store,dst=/data web:1 \
+start store "${common[@]}" --constraint 'node.hostname == n1' -p mode=host,target=5432,published=5432 --mount src=store,dst=/data web:1 \
     sh -c 'trap "exit 0" TERM; nc -ll -p 5432 -e sh -c "head -1 >>/data/rows" & wait'
 start writer "${common[@]}" --mount src=writer,dst=/data web:1 \
-    sh -c 'trap "echo last | nc -w 5 store 5432; exit 0" TERM; httpd -p 80; sleep 999 & wait'
-eventually in_swarm writer sh -c 'nc -w 1 store 5432 </dev/null && netstat -ltn | grep :80'
+    sh -c 'trap "echo last | nc -w 5 $0 $1; exit 0" TERM; httpd -p 80; sleep 999 & wait' "$NODE" 5432
+eventually in_swarm writer sh -c "nc -w 1 $NODE 5432 </dev/null && netstat -ltn | grep :80"
 eventually migrate move store writer
 prints last inside store cat /data/rows
 echo password | netctl secret create password - >/dev/null
 netctl backup enable --repository "$PWD/repository" --password-secret password --schedule manual >&2
 refuses "netd's backups of store, writer would end" migrate back store writer
+migrate back store writer --ignore backups >&2
+prints 'last last' sorted cat swarm/n1/volumes/store/_data/rows
+prints 1 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' store
 
 # The swarm enforces no list that it stores, and knows no encryption of a whole cluster.
 swarm network create -d overlay -o netd.allow.from=api listed >/dev/null

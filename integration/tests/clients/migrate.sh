@@ -522,3 +522,14 @@ daemon kill n2
 refuses 'node n2' migrate move db
 # The swarm would start it on another node's files.
 refuses '@(may still write on n2|node n2 is needed)' migrate back same --ignore nodes
+
+# Neither direction overlooks a node that only netd has.
+daemon start n2
+start agent --mode global web:1
+eventually migrate move agent
+on swarm/n2 swarm leave >/dev/null
+swarm node rm --force n2 >/dev/null
+start last --replicas 0 web:1
+refuses 'n2 is only in netd' migrate move last
+refuses 'agent would leave n2' migrate back agent
+migrate back agent --ignore outsiders >&2

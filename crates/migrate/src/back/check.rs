@@ -36,7 +36,12 @@ impl Migration {
             }
             Phase::Moved => {
                 for reason in survey.absences() {
-                    remarks.object(&self.options, "nodes", reason);
+                    let rest = if group.volumes().is_empty() {
+                        ""
+                    } else {
+                        "; without it, its dockerd keeps guards and `_data.unused` in place of these volumes"
+                    };
+                    remarks.object(&self.options, "nodes", reason + rest);
                 }
                 let returns =
                     |own: &Object| all.iter().any(|it| it.services.contains_key(own.name()));
@@ -49,6 +54,7 @@ impl Migration {
                 self.check_changes(survey, group, &mut remarks).await?;
                 self.check_neighbours(survey, group, all, &mut remarks)
                     .await?;
+                self.check_outsiders(survey, group, &mut remarks).await?;
                 self.check_clients(survey, group, &mut remarks).await?;
                 self.check_places(survey, group, &mut remarks).await?;
             }

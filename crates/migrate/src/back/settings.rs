@@ -8,6 +8,7 @@ use model::Algorithm;
 use model::spec::policy::FROM;
 use serde_json::{Value, json};
 
+use crate::data::binds;
 use crate::engine::Call;
 use crate::error::Result;
 use crate::journal::{Group, Member};
@@ -63,6 +64,34 @@ impl Migration {
                 remarks.object(&self.options, "drains", format!("{node} takes no tasks only in netd, and the swarm could start {name} there: give it the same availability in both"));
             }
         }
+    }
+
+    /// The swarm cannot follow a task to a node that it lacks.
+    pub(super) async fn check_outsiders(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        let tasks = self.netd.tasks().await?;
+        let running = tasks
+            .iter()
+            .filter(|it| it.state == "running" && group.services.contains_key(&it.service));
+        for task in running.filter(|task| survey.outsiders().any(|it| it.name == task.node)) {
+            let is_bound = |it: &Object| {
+                spec::is_global(&it.spec)
+                    || survey.is_on_host(it)
+                    || binds(&it.spec).next().is_some()
+                    || spec::host_ports(&it.spec).next().is_some()
+            };
+            if survey
+                .service(&group.services[&task.service].id)
+                .is_some_and(is_bound)
+            {
+                remarks.object(&self.options, "outsiders", format!("{} would leave {}, with its files and ports there: let that node join the swarm", task.service, task.node));
+            }
+        }
+        Ok(())
     }
 
     /// `listed` are netd's networks. The swarm stores their lists as options, and enforces none.

@@ -44,6 +44,14 @@ impl Migration {
                         && member.replicas.is_some(),
                 ));
             }
+            if spec::is_global(&service.spec) {
+                // Nodes may have left the swarm.
+                let allowed = survey
+                    .nodes
+                    .iter()
+                    .filter(|it| spec::allows(&service.spec, it));
+                member.running = member.running.min(allowed.count().max(1));
+            }
             let runners = tasks
                 .iter()
                 .filter(|it| it.service == *name && it.state == "running");

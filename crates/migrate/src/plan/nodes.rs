@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use api::cluster::Availability;
 use api::{Finding, NodeApi as _, Verdict};
 use futures_util::future::try_join_all;
 use serde_json::Value;
@@ -55,9 +56,15 @@ impl Migration {
                 "only the swarm has autolock: run `netctl cluster update --autolock`".to_owned(),
             );
         }
-        if groups.iter().any(|it| it.phase == Phase::Swarm) && self.lifts_encryption(survey).await?
-        {
+        let is_due = groups.iter().any(|it| it.phase == Phase::Swarm);
+        if is_due && self.lifts_encryption(survey).await? {
             remarks.object(&self.options, "ingress", "only the swarm encrypts its ingress network: run `netctl network update ingress --encrypted`".to_owned());
+        }
+        for node in survey
+            .outsiders()
+            .filter(|it| is_due && it.spec.availability == Availability::Active)
+        {
+            remarks.object(&self.options, "outsiders", format!("{0} is only in netd, and tasks that start there may lack their files, take ports, and block an undo: first run `netctl node update --availability pause {0}`", node.name));
         }
         let leaves = |service: &Object| groups.iter().any(|it| it.has(&service.id));
         for reason in split_watchers(&survey.services, leaves) {
@@ -160,6 +167,10 @@ fn differences(group: &Group) -> Vec<String> {
         (
             true,
             "a move replaces each task, as an update does: its open connections end, and so do its files outside of volumes and binds",
+        ),
+        (
+            group.services.len() > 1,
+            "unlike in an update, all services of a group stop; clients are first if their connections, variables or configs show their servers: first scale others to 0 if they still write while they stop",
         ),
         (
             true,

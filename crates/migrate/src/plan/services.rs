@@ -41,7 +41,7 @@ pub(super) fn data(member: &Member, survey: &Survey) -> Vec<String> {
         .collect()
 }
 
-/// What the checks of all services need beside the survey.
+/// The facts that the checks of all services need beside the survey.
 pub(super) struct Surroundings {
     /// Those of netd, as are the networks.
     pub(super) volumes: Vec<api::Volume>,
