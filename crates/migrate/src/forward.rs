@@ -40,7 +40,9 @@ impl Migration {
         self.alone(async {
             let (mut journal, survey) = self.open().await?;
             refuse(survey.absences())?;
-            let selected = select(groups(&survey, &journal), stacks)?;
+            let mut selected = select(groups(&survey, &journal), stacks)?;
+            // An interrupted group may be down, and must not wait for an obstacle of a moved one.
+            selected.sort_by_key(|it| it.phase == Phase::Moved);
             for mut group in selected.into_iter().filter(|it| it.phase != Phase::Swarm) {
                 self.check_untaken(&survey, &group).await?;
                 self.check_scaled(Side::Netd, &survey, &group)?;

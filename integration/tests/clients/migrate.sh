@@ -526,6 +526,7 @@ refuses '@(may still write on n2|node n2 is needed)' migrate back same --ignore 
 # Neither direction overlooks a node that only netd has.
 daemon start n2
 start agent --mode global web:1
+eventually prints 2/2 swarm service ls -f name=agent --format '{{.Replicas}}'
 eventually migrate move agent
 on swarm/n2 swarm leave >/dev/null
 swarm node rm --force n2 >/dev/null

@@ -46,10 +46,11 @@ impl Migration {
             }
             if spec::is_global(&service.spec) {
                 // Nodes may have left the swarm.
-                let allowed = survey
-                    .nodes
-                    .iter()
-                    .filter(|it| spec::allows(&service.spec, it));
+                let allowed = survey.nodes.iter().filter(|it| {
+                    it.status["State"] == "ready"
+                        && it.spec["Availability"] == "active"
+                        && spec::allows(&service.spec, it)
+                });
                 member.running = member.running.min(allowed.count().max(1));
             }
             let runners = tasks

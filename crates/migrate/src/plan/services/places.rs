@@ -30,15 +30,16 @@ impl<'a> Check<'a> {
             (volume.has_files || volume.is_device() && !volume.is_remote())
                 && spec::named_volumes(spec).any(|it| names(service, it, &volume.name))
         };
-        let is_local = |node: &str| {
-            member
+        let is_local = |machine: &Machine| {
+            let mut here = member
                 .volumes
                 .iter()
-                .any(|it| it.node == node && !spec::is_remote(spec, &it.name))
+                .filter(|it| it.node == machine.node.name);
+            here.any(|it| !machine.volume(&it.source).is_some_and(Volume::is_remote))
         };
         let places = self.allowed().filter(|(theirs, machine)| {
             machine.facts.volumes.iter().any(has_data)
-                || is_local(&machine.node.name)
+                || is_local(machine)
                 || spec::is_pinned_to(spec, &theirs.id)
         });
         let places = BTreeSet::from_iter(places.map(|it| &it.1.node.name));
