@@ -91,7 +91,8 @@ start store "${common[@]}" --constraint 'node.hostname == n1' -p mode=host,targe
     sh -c 'trap "exit 0" TERM; nc -ll -p 5432 -e sh -c "head -1 >>/data/rows" & wait'
 start writer "${common[@]}" --mount src=writer,dst=/data web:1 \
     sh -c 'trap "echo last | nc -w 5 $0 $1; exit 0" TERM; httpd -p 80; while :; do nc -w 1 $0 $1 </dev/null; sleep 2; done & wait' "$NODE" 5432
-eventually in_swarm writer sh -c "nc -w 1 $NODE 5432 </dev/null && netstat -ltn | grep :80"
+eventually in_swarm store ls /data/rows
+eventually in_swarm writer sh -c 'netstat -tn | grep ":5432 *TIME_WAIT" && netstat -ltn | grep :80'
 eventually migrate move store writer
 prints last inside store cat /data/rows
 echo password | netctl secret create password - >/dev/null
