@@ -8,6 +8,7 @@ use model::FIRST_EPHEMERAL;
 use crate::error::Result;
 use crate::journal::{Group, Member};
 use crate::objects::{items, service_of_task};
+use crate::servers::{known_ports, note_servers};
 use crate::session::Migration;
 use crate::step::{Listener, Step};
 use crate::survey::Survey;
@@ -19,6 +20,7 @@ impl Migration {
         let all = self
             .listeners(Side::Swarm(survey.manager()), survey)
             .await?;
+        let before = group.clone();
         for (name, member) in &mut group.services {
             let own = all
                 .iter()
@@ -39,11 +41,14 @@ impl Migration {
             let is_on_host = service.is_some_and(|it| survey.is_on_host(it));
             let is_known = member.running > 0 && !is_on_host;
             // Others may be another port at the next start.
-            let is_fixed = |port: &u16| is_known && (*port < FIRST_EPHEMERAL || is_target(&port));
+            let known = known_ports(survey, &all, &before, name);
+            let is_fixed = |port: &u16| {
+                is_known && (*port < FIRST_EPHEMERAL || is_target(&port) || known.contains(port))
+            };
             [member.listeners, member.local_listeners] =
                 [common, local].map(|it| it.into_iter().flatten().filter(is_fixed).collect());
         }
-        crate::servers::note_servers(survey, &all, group);
+        note_servers(survey, &all, group);
         Ok(())
     }
 
@@ -85,10 +90,7 @@ fn late(all: &[Listener], name: &str, member: &Member) -> Option<String> {
         all.iter()
             .filter(|it| service_of_task(&it.task) == Some(name)),
     );
-    let is_served = |port: &&u16| {
-        let has_port = |it: &&Listener| it.ports.contains(port) || it.bound_ports.contains(port);
-        !own.is_empty() && own.iter().all(has_port)
-    };
+    let is_served = |port: &&u16| !own.is_empty() && own.iter().all(|it| it.serves(**port));
     let is_local = |port: &&u16| {
         own.iter()
             .all(|it| it.ports.contains(port) || it.local_ports.contains(port))

@@ -143,6 +143,12 @@ pub(crate) struct Listener {
     pub(crate) peers: BTreeSet<SocketAddr>,
 }
 
+impl Listener {
+    pub(crate) fn serves(&self, port: u16) -> bool {
+        self.ports.contains(&port) || self.bound_ports.contains(&port)
+    }
+}
+
 /// The objects of a dockerd that must get no twin in netd.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Holdings {

@@ -84,6 +84,12 @@ start pulled --replicas 0 127.0.0.1:5000/pulled:1
 migrate move pulled >&2
 docker image inspect 127.0.0.1:5000/pulled:1 >/dev/null
 
+# A high port is awaited if another service names it. This server gets none in netd.
+start rpc --label com.docker.stack.namespace=rpc web:1 sh -c 'grep -q swarm/n1 /proc/self/mountinfo && httpd -p 50051; sleep 999'
+start caller --label com.docker.stack.namespace=rpc --replicas 0 --env TARGET=rpc:50051 web:1
+eventually in_swarm rpc sh -c 'netstat -ltn | grep :50051'
+eventually refuses 'rpc does not listen on port 50051' migrate move rpc --timeout 5s
+
 # A server with a published port outlasts a client without one.
 swarm network create -d overlay rows >/dev/null
 common=(--network rows --endpoint-mode dnsrr --stop-signal TERM)
