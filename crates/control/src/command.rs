@@ -69,7 +69,7 @@ pub use stack::{
     roll_back_stack, stack_members, undo_prune,
 };
 pub use standalone::report_containers;
-pub use takeover::{check_swarm_claims, may_add_claims};
+pub use takeover::{check_swarm_claims, forget_returned, may_add_claims};
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
 use upkeep::check_upkeep;
 pub use upkeep::{UpkeepRefusal, disable_backups, enable_backups, rebalance, request_backups};

@@ -9,12 +9,12 @@ use anyhow::Context as _;
 use control::backups::{self, RestoreSource};
 use control::ca::{CaKey, Signer, Signing, Trust, UnlockKey};
 use control::command::{
-    add_node, create_cluster, register_manager, remove_address, remove_other_managers,
-    reset_other_nodes,
+    add_node, create_cluster, forget_returned, register_manager, remove_address,
+    remove_other_managers, reset_other_nodes,
 };
 use control::{Cluster, Draft, Manager, Node, Reachability};
 use model::Id;
-use model::spec::{Availability, ClusterSpec, NodeSpec, Role};
+use model::spec::{Availability, ClusterSpec, NodeSpec, Returned, Role};
 use raft::{Committed, NotDone};
 use rpc::{Credentials, Identity, Key, RootCa};
 
@@ -46,6 +46,8 @@ pub struct RestoreRequest {
     pub source: Option<RestoreSource>,
     /// The floating addresses that the old cluster may still have.
     pub used_addresses: Vec<IpAddr>,
+    /// The stacks of a takeover that the swarm runs again.
+    pub returned: Option<Returned>,
 }
 
 pub(super) async fn init(
@@ -173,6 +175,9 @@ async fn restore_log(
             backups::inherit(&mut draft, &old, request.source.as_ref());
             for address in request.used_addresses {
                 remove_address(&mut draft, address).ok()?;
+            }
+            if let Some(returned) = request.returned {
+                forget_returned(&mut draft, returned);
             }
             register_manager(&mut draft, identity.node, (id, address)).ok()?;
             draft.finish()

@@ -14,7 +14,6 @@ use crate::data::{idle_copies, other_copies};
 use crate::error::{Result, found, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::{service_of_task, text};
-use crate::order::stop_order;
 use crate::plan::{groups, select};
 use crate::room::start_order;
 use crate::session::Migration;
@@ -33,6 +32,7 @@ impl Migration {
     pub async fn back(&self, stacks: &[String]) -> Result<()> {
         self.alone(async {
             let (mut journal, survey) = self.open().await?;
+            self.check_stop_order(&survey)?;
             let mut selected = select(groups(&survey, &journal), stacks)?;
             for group in &selected {
                 self.check_return(&survey, group, &selected).await?;
@@ -168,7 +168,7 @@ impl Migration {
                 group.name()
             ));
         }
-        for part in stop_order(group, survey) {
+        for part in group.parts(&self.options.stop_order) {
             self.remove_at_once(survey, &part).await?;
         }
         self.await_ports(survey, group, |_| false).await

@@ -51,6 +51,10 @@ pub(crate) fn binds(spec: &Value) -> impl Iterator<Item = &Value> {
     spec::mounts(spec).filter(move |it| it["Type"] == "bind" && !is_of_system(text(&it["Source"])))
 }
 
+pub(crate) fn has_writable_bind(spec: &Value) -> bool {
+    binds(spec).any(|it| it["ReadOnly"] != true)
+}
+
 /// The paths that a node needs for a new task of a service. A running one outlives their removal.
 pub(crate) fn needed_paths(spec: &Value, machine: &Machine) -> Vec<String> {
     let devices = spec::named_volumes(spec)
@@ -341,8 +345,7 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
             member.nodes = member.volumes.iter().map(|it| it.node.clone()).collect();
         }
     }
-    found.stops_first =
-        is_on_host || !member.volumes.is_empty() || binds(spec).any(|it| it["ReadOnly"] != true);
+    found.stops_first = is_on_host || !member.volumes.is_empty() || has_writable_bind(spec);
     found
 }
 

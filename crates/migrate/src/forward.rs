@@ -40,6 +40,7 @@ impl Migration {
         self.alone(async {
             let (mut journal, survey) = self.open().await?;
             refuse(survey.absences())?;
+            self.check_stop_order(&survey)?;
             let mut selected = select(groups(&survey, &journal), stacks)?;
             // An interrupted group may be down, and must not wait for an obstacle of a moved one.
             selected.sort_by_key(|it| it.phase == Phase::Moved);
@@ -148,7 +149,7 @@ impl Migration {
         if waiting.is_empty() {
             return Ok(());
         }
-        let plan = self.examine(&survey, &waiting).await?;
+        let plan = self.examine(&survey, &mut waiting).await?;
         refuse(plan.all(|it| &it.blockers))?;
         plan.all(|it| &it.notes).into_iter().for_each(self.report);
         let secrets = self.on(survey.manager(), Step::Secrets).await?;

@@ -73,6 +73,9 @@ pub(crate) struct Group {
     pub(crate) stops_first: bool,
     /// Whether all volumes have reached netd.
     pub(crate) has_taken: bool,
+    /// The names of the services in each step of a stop, in either cluster.
+    #[serde(default)]
+    pub(crate) stops: Vec<BTreeSet<String>>,
     /// By name.
     pub(crate) services: BTreeMap<String, Member>,
 }
@@ -101,9 +104,6 @@ pub(crate) struct Member {
     /// Those on 127.0.0.1. In a task of netd, `localhost` is `::1` too.
     #[serde(default)]
     pub(crate) local_listeners: BTreeSet<u16>,
-    /// The services of its group of which it is known to be a client.
-    #[serde(default)]
-    pub(crate) servers: BTreeSet<String>,
     /// The name by which netd finds its image, if that is another.
     pub(crate) image: Option<String>,
     /// The ID of the image that its tasks have run in the swarm.

@@ -31,6 +31,7 @@ mod objects;
 mod order;
 mod plan;
 mod prepare;
+mod restore;
 mod room;
 mod servers;
 mod session;
@@ -46,4 +47,5 @@ pub use journal::Phase;
 #[cfg(target_os = "linux")]
 pub use node::serve;
 pub use plan::{GroupPlan, Plan, Remarks, ServicePlan};
+pub use restore::returned;
 pub use session::{Migration, Options};

@@ -1,30 +1,29 @@
 //! A task without a health check counts as healthy before it serves. The sockets of the swarm's tasks show what it has to open.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 use futures_util::future::try_join_all;
 use model::FIRST_EPHEMERAL;
 
 use crate::error::Result;
 use crate::journal::{Group, Member};
-use crate::objects::{items, service_of_task};
-use crate::servers::{known_ports, note_servers};
+use crate::objects::items;
+use crate::plan::stated_texts;
 use crate::session::Migration;
 use crate::step::{Listener, Step};
 use crate::survey::Survey;
 use crate::switch::Side;
 
 impl Migration {
-    /// Records the ports that all of the swarm's tasks of a service have, and its servers.
+    /// Records the ports that all of the swarm's tasks of a service have.
     pub(crate) async fn note_listeners(&self, survey: &Survey, group: &mut Group) -> Result<()> {
         let all = self
             .listeners(Side::Swarm(survey.manager()), survey)
             .await?;
-        let before = group.clone();
+        let used = used_ports(survey, &all, group);
         for (name, member) in &mut group.services {
-            let own = all
-                .iter()
-                .filter(|it| service_of_task(&it.task) == Some(name));
+            let own = Listener::of(&all, name);
             let service = survey.service(&member.id);
             let published = service.map_or(&[][..], |it| items(&it.endpoint["Ports"]));
             let is_target = |port: &&u16| published.iter().any(|it| it["TargetPort"] == **port);
@@ -41,14 +40,13 @@ impl Migration {
             let is_on_host = service.is_some_and(|it| survey.is_on_host(it));
             let is_known = member.running > 0 && !is_on_host;
             // Others may be another port at the next start.
-            let known = known_ports(survey, &all, &before, name);
+            let is_used = |port: &u16| used.iter().any(|it| it.0 != name && it.1.contains(port));
             let is_fixed = |port: &u16| {
-                is_known && (*port < FIRST_EPHEMERAL || is_target(&port) || known.contains(port))
+                is_known && (*port < FIRST_EPHEMERAL || is_target(&port) || is_used(port))
             };
             [member.listeners, member.local_listeners] =
                 [common, local].map(|it| it.into_iter().flatten().filter(is_fixed).collect());
         }
-        note_servers(survey, &all, group);
         Ok(())
     }
 
@@ -84,12 +82,32 @@ impl Migration {
     }
 }
 
+/// The ports that each service of a group states, or has connections to. The kernel has not chosen those.
+fn used_ports(
+    survey: &Survey,
+    sockets: &[Listener],
+    group: &Group,
+) -> BTreeMap<String, BTreeSet<u16>> {
+    let services = group
+        .services
+        .values()
+        .filter_map(|it| survey.service(&it.id));
+    let used = services.map(|service| {
+        let texts = stated_texts(service, survey);
+        let words = texts.split(|it: char| !it.is_ascii_alphanumeric());
+        let peers = Listener::of(sockets, service.name()).flat_map(|it| &it.peers);
+        let ports = words.filter_map(|it| it.parse().ok());
+        (
+            service.name().to_owned(),
+            ports.chain(peers.map(SocketAddr::port)).collect(),
+        )
+    });
+    used.collect()
+}
+
 /// A reason unless a service has a task, and all have their ports. One that has ended has none.
 fn late(all: &[Listener], name: &str, member: &Member) -> Option<String> {
-    let own = Vec::from_iter(
-        all.iter()
-            .filter(|it| service_of_task(&it.task) == Some(name)),
-    );
+    let own = Vec::from_iter(Listener::of(all, name));
     let is_served = |port: &&u16| !own.is_empty() && own.iter().all(|it| it.serves(**port));
     let is_local = |port: &&u16| {
         own.iter()
@@ -121,12 +139,11 @@ mod tests {
         };
         let is_late = |tasks: &[&[u16]]| {
             let task = |ports: &&[u16]| Listener {
-                peers: BTreeSet::new(),
                 task: "web.1.a".to_owned(),
                 is_in_netd: true,
                 ports: ports.iter().copied().filter(|it| *it <= 1023).collect(),
-                bound_ports: BTreeSet::new(),
                 local_ports: ports.iter().copied().filter(|it| *it > 1023).collect(),
+                ..Listener::default()
             };
             late(&Vec::from_iter(tasks.iter().map(task)), "web", &member).is_some()
         };

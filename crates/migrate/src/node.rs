@@ -5,6 +5,7 @@ mod facts;
 mod files;
 mod firewall;
 mod raft;
+mod scripts;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -90,6 +91,10 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             json!(blocking("/".into(), missing).await?)
         }
         Step::Respell(paths) => json!(node.respell(paths).await?),
+        Step::Scripts => {
+            let search = |volumes: &Path| scripts::naming(volumes, &scripts::PLACES);
+            json!(blocking(node.directory("volumes").await?, search).await?)
+        }
         Step::ProxiedPorts(it) => {
             let ports = move |proc: &Path| containers::proxied_ports(proc, &it);
             json!(blocking("/proc".into(), ports).await?)

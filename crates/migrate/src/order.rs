@@ -1,112 +1,183 @@
 //! The order in which the services of a group stop: a client may still write when it gets its signal.
+//!
+//! An idle client need not show its server. So where two services may each be the other's client, the operator decides.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::data::binds;
-use crate::journal::{Group, Member};
-use crate::objects::items;
-use crate::survey::Survey;
+use crate::journal::Group;
+use crate::objects::list;
 
 /// The order of services that are not known to be each other's clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
+pub(crate) enum Rank {
+    /// It has neither ports nor data.
+    Client,
     WithoutData,
     WithData,
     /// It has data, and serves only its networks.
     Backend,
 }
 
-/// The parts of a group in the order of their stops.
-pub(crate) fn stop_order(group: &Group, survey: &Survey) -> Vec<Group> {
-    parts(group, |member| match survey.service(&member.id) {
-        Some(service)
-            if !member.volumes.is_empty()
-                || binds(&service.spec).any(|it| it["ReadOnly"] != true) =>
-        {
-            if !member.listeners.is_empty() && items(&service.endpoint["Ports"]).is_empty() {
-                Rank::Backend
-            } else {
-                Rank::WithData
-            }
-        }
-        Some(_) | None => Rank::WithoutData,
-    })
+/// The relations of a service to the others of its group.
+#[derive(Debug)]
+pub(crate) struct Role {
+    pub(crate) rank: Rank,
+    /// Those of which it is known to be a client.
+    pub(crate) servers: BTreeSet<String>,
+    /// Those of which it may be one.
+    pub(crate) reachable: BTreeSet<String>,
 }
 
-/// The services of which one is a client, directly or through others.
-fn servers<'a>(group: &'a Group, client: &'a Member) -> BTreeSet<&'a String> {
-    let (mut found, mut due) = (BTreeSet::new(), Vec::from_iter(&client.servers));
-    while let Some(name) = due.pop() {
-        if found.insert(name) {
-            due.extend(
-                group
-                    .services
-                    .get(name)
-                    .into_iter()
-                    .flat_map(|it| &it.servers),
-            );
+/// The names of the services in each step.
+pub(crate) type Stops = Vec<BTreeSet<String>>;
+
+/// The next step has the services with the lowest key.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    has_client: bool,
+    /// Of itself and its servers, which wait for it.
+    lowest_rank: Rank,
+    rank: Rank,
+    has_client_in_cycle: bool,
+}
+
+/// The roles of a group's services.
+pub(crate) struct Roles {
+    all: BTreeMap<String, Role>,
+    /// The servers of each, with theirs.
+    needed: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Roles {
+    pub(crate) fn new(all: BTreeMap<String, Role>) -> Self {
+        let needed = |client: &Role| {
+            let (mut found, mut due) = (BTreeSet::new(), Vec::from_iter(&client.servers));
+            while let Some(name) = due.pop() {
+                if found.insert(name.clone()) {
+                    due.extend(all.get(name).into_iter().flat_map(|it| &it.servers));
+                }
+            }
+            found
+        };
+        Self {
+            needed: all.iter().map(|it| (it.0.clone(), needed(it.1))).collect(),
+            all,
         }
     }
-    found
+
+    fn precedes(&self, client: &str, server: &str) -> bool {
+        self.needed[client].contains(server) && !self.needed[server].contains(client)
+    }
+
+    /// Clients stop before their servers. Otherwise, and within a cycle, ranks decide. The `stated` services are last.
+    pub(crate) fn stops(&self, stated: &[String]) -> Stops {
+        let (mut left, mut stops) = (BTreeMap::from_iter(&self.all), Stops::new());
+        loop {
+            let key = |name: &String, role: &Role| {
+                let needed = left.iter().filter(|it| self.precedes(name, it.0));
+                let mut peers = left.values().filter(|it| it.rank == role.rank);
+                Key {
+                    has_client: left.keys().any(|it| self.precedes(it, name)),
+                    lowest_rank: needed.map(|it| it.1.rank).fold(role.rank, Rank::min),
+                    rank: role.rank,
+                    has_client_in_cycle: peers.any(|it| it.servers.contains(name)),
+                }
+            };
+            let Some(first) = left.iter().map(|it| key(it.0, it.1)).min() else {
+                return restate(stops, stated);
+            };
+            let step = left.iter().filter(|it| key(it.0, it.1) == first);
+            let step = BTreeSet::from_iter(step.map(|it| (*it.0).clone()));
+            left.retain(|name, _| !step.contains(*name));
+            stops.push(step);
+        }
+    }
+
+    /// The first service that may stop before a client's last write, with an obstacle.
+    pub(crate) fn doubt(&self, stated: &[String]) -> Option<(String, String)> {
+        let stops = self.stops(stated);
+        let is_safe = |first: &String, later: &String| {
+            let ranks = [first, later].map(|it| self.all[it].rank);
+            if stated.contains(first) && stated.contains(later) {
+                !self.precedes(later, first)
+            } else {
+                !self.all[later].reachable.contains(first)
+                    // A database may name its application, for a callback.
+                    || self.precedes(first, later) && ranks.is_sorted() && ranks[0] != Rank::Backend
+            }
+        };
+        let pairs = stops.iter().enumerate().flat_map(|(index, step)| {
+            let rest = stops[index..].iter().flatten();
+            step.iter()
+                .flat_map(move |first| rest.clone().map(move |later| (first, later)))
+        });
+        let doubtful = Vec::from_iter(pairs.filter(|it| it.0 != it.1 && !is_safe(it.0, it.1)));
+        let first = doubtful.first()?.0;
+        let clients = list(doubtful.iter().filter(|it| it.0 == first).map(|it| it.1));
+        let servers = self.stops(&[]).into_iter().flatten();
+        let proposed = Vec::from_iter(servers.filter(|it| self.all[it].rank != Rank::Client));
+        let reason = format!(
+            "{clients} may still write to it after it has stopped, and that would be lost: confirm or correct `--stop-order {}`, with clients before their servers",
+            proposed.join(",")
+        );
+        Some((first.clone(), reason))
+    }
 }
 
-/// Clients stop before their servers. Otherwise, and within a cycle, those without data are first, with their clients.
-fn parts(group: &Group, rank: impl Fn(&Member) -> Rank) -> Vec<Group> {
-    let (mut left, mut parts) = (group.services.clone(), Vec::new());
-    let all = group.services.iter();
-    let reached = BTreeMap::from_iter(all.map(|(name, it)| (name, servers(group, it))));
-    let precedes = |one: &String, other: &String| {
-        reached[one].contains(other) && !reached[other].contains(one)
-    };
-    loop {
-        let key = |(name, member): (&String, &Member)| {
-            let has_client = left.keys().any(|it| precedes(it, name));
-            let needed = left.iter().filter(|it| precedes(name, it.0));
-            let lowest = needed.map(|it| rank(it.1)).fold(rank(member), Rank::min);
-            let mut peers = left.values().filter(|it| rank(it) == rank(member));
-            (
-                has_client,
-                lowest,
-                rank(member),
-                peers.any(|it| it.servers.contains(name)),
-            )
+/// Lets the `stated` services stop last, one after the other.
+fn restate(mut stops: Stops, stated: &[String]) -> Stops {
+    for name in stated {
+        if stops.iter_mut().any(|it| it.remove(name)) {
+            stops.push([name.clone()].into());
+        }
+    }
+    stops.retain(|it| !it.is_empty());
+    stops
+}
+
+impl Group {
+    /// Its parts in the order of their stops.
+    pub(crate) fn parts(&self, stated: &[String]) -> Vec<Self> {
+        let others = self.services.keys();
+        let others = others.filter(|name| self.stops.iter().all(|it| !it.contains(*name)));
+        let stops = [vec![others.cloned().collect()], self.stops.clone()].concat();
+        let part = |names: BTreeSet<String>| {
+            let mut part = self.clone();
+            part.services.retain(|name, _| names.contains(name));
+            part
         };
-        let Some(first) = left.iter().map(key).min() else {
-            return parts;
-        };
-        let mut part = group.clone();
-        part.services
-            .retain(|name, it| left.contains_key(name) && key((name, it)) == first);
-        left.retain(|name, _| !part.services.contains_key(name));
-        parts.push(part);
+        restate(stops, stated).into_iter().map(part).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::objects::list;
 
-    /// Each service has its name, its rank and its servers.
-    fn order(services: &[(&str, Rank, &str)]) -> Vec<String> {
-        let members = services.iter().map(|(name, _, servers)| {
-            let member = Member {
-                id: (*name).to_owned(),
-                servers: servers.split_whitespace().map(str::to_owned).collect(),
-                ..Member::default()
+    fn names(text: &str) -> Vec<String> {
+        text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    /// Each service has its name, its rank and its servers. All share a network.
+    fn roles(services: &[(&str, Rank, &str)]) -> Roles {
+        let servers = services.iter().filter(|it| it.1 != Rank::Client);
+        let role = |(name, rank, known): &(&str, Rank, &str)| {
+            let role = Role {
+                rank: *rank,
+                servers: names(known).into_iter().collect(),
+                reachable: servers.clone().map(|it| it.0.to_owned()).collect(),
             };
-            ((*name).to_owned(), member)
-        });
-        let group = Group {
-            services: members.collect(),
-            ..Group::default()
+            ((*name).to_owned(), role)
         };
-        let rank = |member: &Member| services.iter().find(|it| it.0 == member.id).unwrap().1;
-        Vec::from_iter(
-            parts(&group, rank)
-                .iter()
-                .map(|it| list(it.services.keys())),
-        )
+        Roles::new(services.iter().map(role).collect())
+    }
+
+    fn order(services: &[(&str, Rank, &str)]) -> Vec<String> {
+        roles(services).stops(&[]).iter().map(list).collect()
+    }
+
+    fn doubted(services: &[(&str, Rank, &str)], stated: &str) -> Option<String> {
+        roles(services).doubt(&names(stated)).map(|it| it.0)
     }
 
     #[test]
@@ -116,9 +187,9 @@ mod tests {
             ("files", Rank::Backend, "db"),
             ("pooler", Rank::WithoutData, "db"),
             ("web", Rank::WithoutData, "pooler files"),
-            ("worker", Rank::WithoutData, ""),
+            ("worker", Rank::Client, ""),
         ];
-        assert_eq!(order(&services), ["web, worker", "pooler", "files", "db"]);
+        assert_eq!(order(&services), ["worker", "web", "pooler", "files", "db"]);
     }
 
     #[test]
@@ -133,14 +204,41 @@ mod tests {
     }
 
     #[test]
-    fn a_cycle_stops_by_rank() {
+    fn a_cycle_stops_by_rank_and_is_in_doubt() {
         let services = [("app", Rank::WithData, "db"), ("db", Rank::Backend, "app")];
         assert_eq!(order(&services), ["app", "db"]);
+        assert_eq!(doubted(&services, "").unwrap(), "app");
         let services = [
             ("db", Rank::WithData, "web"),
             ("pooler", Rank::WithoutData, "db"),
             ("web", Rank::WithoutData, "pooler"),
         ];
         assert_eq!(order(&services), ["web", "pooler", "db"]);
+    }
+
+    #[test]
+    fn a_known_chain_needs_no_statement() {
+        let services = [
+            ("app", Rank::WithoutData, "db"),
+            ("db", Rank::Backend, ""),
+            ("web", Rank::WithoutData, "app"),
+            ("worker", Rank::Client, ""),
+        ];
+        assert_eq!(doubted(&services, ""), None);
+        // Neither a forgotten server nor a reversed list passes.
+        assert_eq!(doubted(&services, "web app").unwrap(), "db");
+        assert_eq!(doubted(&services, "db app web").unwrap(), "db");
+    }
+
+    #[test]
+    fn servers_without_a_known_relation_need_a_statement() {
+        let services = [("app", Rank::Backend, ""), ("db", Rank::WithData, "")];
+        let reason = roles(&services).doubt(&[]).unwrap().1;
+        assert!(reason.contains("--stop-order db,app`"), "{reason}");
+        assert_eq!(doubted(&services, "app db"), None);
+        let stops = roles(&services).stops(&names("app other db"));
+        assert_eq!(Vec::from_iter(stops.iter().map(list)), ["app", "db"]);
+        let callback = [("app", Rank::WithoutData, ""), ("db", Rank::Backend, "app")];
+        assert_eq!(doubted(&callback, "").unwrap(), "db");
     }
 }

@@ -15,10 +15,11 @@ pub(crate) use self::nodes::split_watchers;
 pub(crate) use self::services::stated_texts;
 use crate::data::{foreign_users, locate, needed_paths, stray_volumes};
 use crate::engine::Call;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, refuse};
 use crate::guards::{gaps, late_files};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::{Object, items, list, text};
+use crate::servers::roles;
 use crate::session::{Migration, Options};
 use crate::spec;
 use crate::step::Step;
@@ -50,6 +51,8 @@ pub struct GroupPlan {
     pub phase: Phase,
     /// Whether they are down during a move.
     pub stops_first: bool,
+    /// The services in each step of their stop.
+    pub stop_order: Vec<BTreeSet<String>>,
     /// Their services.
     pub services: Vec<ServicePlan>,
 }
@@ -121,6 +124,7 @@ pub(crate) fn groups(survey: &Survey, journal: &Journal) -> Vec<Group> {
             stacks: [service.stack().to_owned()].into(),
             phase: Phase::Swarm,
             has_taken: false,
+            stops: Vec::new(),
             stops_first: found.stops_first,
             services: [(service.name().to_owned(), found.member)].into(),
         };
@@ -281,6 +285,18 @@ pub(crate) fn revived<'a>(
         .filter(is_revived)
 }
 
+/// A sentence for each thing that has happened to a group since its move.
+fn later_events(group: &Group, survey: &Survey) -> Vec<String> {
+    let mut notes = [gaps(group, survey), late_files(group, survey)].concat();
+    notes.extend(changed(group, survey).map(|it| lost_change(it)));
+    notes.extend(removed(group, survey).map(|it| it.1));
+    let revived = list(revived(group, survey).map(Object::name));
+    if !revived.is_empty() {
+        notes.push(format!("something has started {revived} in the swarm again: point it at netd; `move` stops them, and copies none of its changes"));
+    }
+    notes
+}
+
 fn next(groups: &[Group], survey: &Survey) -> String {
     let is_due = |it: &&Group| it.phase != Phase::Moved || revived(it, survey).next().is_some();
     groups
@@ -318,7 +334,9 @@ impl Migration {
             return Ok(plan);
         }
         let survey = self.survey().await?;
-        let mut plan = self.examine(&survey, &groups(&survey, &journal)).await?;
+        let mut plan = self
+            .examine(&survey, &mut groups(&survey, &journal))
+            .await?;
         if !journal.exists() {
             plan.remarks.notes.insert("deploy nothing to netd before `netctl migrate prepare`: only then it keeps off the swarm's ports and volumes".to_owned());
         }
@@ -334,7 +352,9 @@ impl Migration {
         Ok(plan)
     }
 
-    pub(crate) async fn examine(&self, survey: &Survey, groups: &[Group]) -> Result<Plan> {
+    /// Also records the order of stops in the groups that have not begun to move.
+    pub(crate) async fn examine(&self, survey: &Survey, groups: &mut [Group]) -> Result<Plan> {
+        self.check_stop_order(survey)?;
         let mut plan = Plan {
             remarks: self.examine_nodes(survey, groups).await?,
             groups: Vec::new(),
@@ -350,6 +370,14 @@ impl Migration {
             spellings: self.spellings(survey).await,
         };
         for group in groups {
+            let mut doubt = None;
+            if group.phase == Phase::Swarm {
+                let roles = roles(survey, &around.listeners, group);
+                group.stops = roles.stops(&self.options.stop_order);
+                doubt = roles
+                    .doubt(&self.options.stop_order)
+                    .filter(|_| group.stops_first);
+            }
             let mut all = Vec::new();
             for (name, member) in &group.services {
                 let mut shown = ServicePlan {
@@ -362,6 +390,9 @@ impl Migration {
                     .filter(|_| group.phase == Phase::Swarm)
                 {
                     shown.remarks = services::examine(service, survey, &around, &self.options);
+                    if let Some((_, reason)) = doubt.take_if(|it| it.0 == *name) {
+                        shown.remarks.object(&self.options, "order", reason);
+                    }
                     if group.stops_first
                         && group.services.len() > 1
                         && !spec::is_job(&service.spec)
@@ -391,26 +422,26 @@ impl Migration {
                 self.check_room(Side::Netd, survey, group, &mut plan.remarks)
                     .await?;
             }
-            plan.remarks
-                .notes
-                .extend(changed(group, survey).map(|it| lost_change(it)));
-            plan.remarks
-                .notes
-                .extend(removed(group, survey).map(|it| it.1));
-            plan.remarks.notes.extend(gaps(group, survey));
-            plan.remarks.notes.extend(late_files(group, survey));
-            let revived = list(revived(group, survey).map(Object::name));
-            if !revived.is_empty() {
-                plan.remarks.notes.insert(format!("something has started {revived} in the swarm again: point it at netd; `move` stops them, and copies none of its changes"));
-            }
+            plan.remarks.notes.extend(later_events(group, survey));
             plan.groups.push(GroupPlan {
                 stacks: group.stacks.clone(),
                 phase: group.phase,
                 stops_first: group.stops_first,
+                stop_order: group.stops.clone(),
                 services: all,
             });
         }
         Ok(plan)
+    }
+
+    pub(crate) fn check_stop_order(&self, survey: &Survey) -> Result<()> {
+        let stated = self.options.stop_order.iter();
+        let unknown = stated.filter(|name| survey.services.iter().all(|it| it.name() != *name));
+        refuse(
+            unknown
+                .map(|it| format!("--stop-order: the swarm has no service {it}"))
+                .collect(),
+        )
     }
 
     /// The obstacles that only the nodes of a service's tasks can see.

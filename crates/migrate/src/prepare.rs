@@ -30,7 +30,7 @@ impl Migration {
             let mut waiting = groups(&survey, &journal);
             waiting.retain(|it| it.phase == Phase::Swarm);
             refuse(
-                self.examine(&survey, &waiting)
+                self.examine(&survey, &mut waiting)
                     .await?
                     .remarks
                     .blockers

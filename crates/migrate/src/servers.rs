@@ -1,43 +1,115 @@
 //! Finds out which services of a group are clients of which others.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use regex::Regex;
 use serde_json::json;
 
+use crate::data::{binds, has_writable_bind};
 use crate::journal::Group;
-use crate::objects::{Object, items, service_of_task, text};
+use crate::objects::{Object, items, text};
+use crate::order::{Rank, Role, Roles};
 use crate::plan::{stated_texts, subnets};
 use crate::step::Listener;
 use crate::survey::{Survey, attachments};
 
-/// Records the servers of each service: those to whose ports it has connections, and those that it names as hosts,
-/// unless they have connections to it.
-pub(crate) fn note_servers(survey: &Survey, sockets: &[Listener], group: &mut Group) {
+/// `sockets` are those of the swarm's tasks.
+pub(crate) fn roles(survey: &Survey, sockets: &[Listener], group: &Group) -> Roles {
+    let signs = Signs {
+        survey,
+        sockets,
+        group,
+    };
     let services = group.services.values();
     let services = Vec::from_iter(services.filter_map(|it| survey.service(&it.id)));
-    let is_node = |address: IpAddr| {
-        survey.members().any(|(theirs, machine)| {
+    let role = |client: &&Object| {
+        let texts = stated_texts(client, survey);
+        let words = hosts(&texts);
+        let others = |is_meant: &dyn Fn(&Object) -> bool| {
+            let meant = services
+                .iter()
+                .filter(|it| it.id != client.id && is_meant(it));
+            meant.map(|it| it.name().to_owned()).collect()
+        };
+        let role = Role {
+            rank: signs.rank(client),
+            servers: others(&|it| {
+                signs.is_connected(client, it)
+                    || signs.is_named(it, &words) && !signs.is_connected(it, client)
+            }),
+            reachable: others(&|it| signs.may_reach(client, it)),
+        };
+        (client.name().to_owned(), role)
+    };
+    Roles::new(services.iter().map(role).collect())
+}
+
+struct Signs<'a> {
+    survey: &'a Survey,
+    sockets: &'a [Listener],
+    group: &'a Group,
+}
+
+impl Signs<'_> {
+    fn has_ports(&self, service: &Object) -> bool {
+        Listener::of(self.sockets, service.name()).any(Listener::has_ports)
+    }
+
+    fn is_public(&self, service: &Object) -> bool {
+        !items(&service.endpoint["Ports"]).is_empty() || self.survey.is_on_host(service)
+    }
+
+    fn rank(&self, service: &Object) -> Rank {
+        let has_data = has_writable_bind(&service.spec)
+            || !self.group.services[service.name()].volumes.is_empty();
+        match (has_data, self.has_ports(service), self.is_public(service)) {
+            (false, false, false) => Rank::Client,
+            (false, ..) => Rank::WithoutData,
+            (true, true, false) => Rank::Backend,
+            (true, ..) => Rank::WithData,
+        }
+    }
+
+    /// By a published port, a common network, or a socket in common files.
+    fn may_reach(&self, client: &Object, server: &Object) -> bool {
+        let (survey, both) = (self.survey, [client, server]);
+        let mut networks = survey.networks_of(client);
+        let volumes = both.map(|it| &self.group.services[it.name()].volumes);
+        let shares_files = !volumes[0].is_disjoint(volumes[1])
+            || both.iter().all(|it| binds(&it.spec).next().is_some());
+        both.iter().all(|it| survey.tasks(&it.id).next().is_some())
+            && self.rank(server) != Rank::Client
+            && (self.is_public(server)
+                || networks.any(|own| survey.networks_of(server).any(|it| it["Id"] == own["Id"]))
+                || shares_files
+                    && Listener::of(self.sockets, server.name()).any(|it| it.has_socket_file))
+    }
+
+    fn is_node(&self, address: IpAddr) -> bool {
+        self.survey.members().any(|(theirs, machine)| {
             let stated = [
                 &theirs.status["Addr"],
                 &machine.facts.info["Swarm"]["NodeAddr"],
             ];
             stated.contains(&&json!(address)) || machine.facts.bridges.contains(&address)
         })
-    };
-    let is_published = |service: &Object, port: u16| {
-        let mut all = items(&service.endpoint["Ports"]).iter();
-        all.any(|it| it["PublishedPort"] == port)
-    };
-    let is_connected = |client: &Object, server: &Object| {
+    }
+
+    fn is_connected(&self, client: &Object, server: &Object) -> bool {
+        let survey = self.survey;
+        let is_published = |service: &Object, port: u16| {
+            let mut all = items(&service.endpoint["Ports"]).iter();
+            all.any(|it| it["PublishedPort"] == port)
+        };
         let subnets = Vec::from_iter(survey.networks_of(server).flat_map(subnets));
-        let mut peers = of_service(sockets, client.name()).flat_map(|it| &it.peers);
+        let mut peers = Listener::of(self.sockets, client.name()).flat_map(|it| &it.peers);
         peers.any(|peer| {
             let (address, port) = (peer.ip(), peer.port());
-            let listens = of_service(sockets, server.name()).any(|it| it.serves(port));
-            if !is_node(address) {
+            let listens = Listener::of(self.sockets, server.name())
+                .any(|it| it.serves(port) || it.udp_ports.contains(&port));
+            if !self.is_node(address) {
                 listens && subnets.iter().any(|it| it.contains(address))
             } else if survey.is_on_host(server) {
                 // Its sockets are those of the whole node.
@@ -46,59 +118,17 @@ pub(crate) fn note_servers(survey: &Survey, sockets: &[Listener], group: &mut Gr
                 is_published(server, port)
             }
         })
-    };
-    let servers_of = |client: &Object| {
-        let texts = stated_texts(client, survey);
-        let words = hosts(&texts);
-        let servers = services.iter().filter(|server| {
-            let is_name = |word: &&str| {
-                let (name, network) = word.split_once('.').unwrap_or((word, ""));
-                names(server).any(|it| it == name)
-                    && (network.is_empty()
-                        || survey.networks_of(server).any(|it| it["Name"] == network))
-            };
-            let is_named = words.iter().any(is_name)
-                && of_service(sockets, server.name())
-                    .any(|it| !it.ports.is_empty() || !it.bound_ports.is_empty());
-            server.id != client.id
-                && (is_connected(client, server) || is_named && !is_connected(server, client))
-        });
-        BTreeSet::from_iter(servers.map(|it| it.name().to_owned()))
-    };
-    let mut all = BTreeMap::from_iter(services.iter().map(|it| (it.name(), servers_of(it))));
-    for (name, member) in &mut group.services {
-        member.servers = all.remove(&**name).unwrap_or_default();
     }
-}
 
-fn of_service<'a>(sockets: &'a [Listener], name: &'a str) -> impl Iterator<Item = &'a Listener> {
-    sockets
-        .iter()
-        .filter(move |it| service_of_task(&it.task) == Some(name))
-}
-
-/// The ports that the other services of a group state, or have connections to. The kernel has not chosen those.
-pub(crate) fn known_ports(
-    survey: &Survey,
-    sockets: &[Listener],
-    group: &Group,
-    server: &str,
-) -> BTreeSet<u16> {
-    let mut ports = BTreeSet::new();
-    for (name, member) in group.services.iter().filter(|it| it.0 != server) {
-        let texts = survey
-            .service(&member.id)
-            .map(|it| stated_texts(it, survey))
-            .unwrap_or_default();
-        let numbers = texts.split(|it: char| !it.is_ascii_alphanumeric());
-        ports.extend(numbers.filter_map(|it| it.parse::<u16>().ok()));
-        ports.extend(
-            of_service(sockets, name)
-                .flat_map(|it| &it.peers)
-                .map(SocketAddr::port),
-        );
+    fn is_named(&self, server: &Object, hosts: &BTreeSet<&str>) -> bool {
+        let is_name = |host: &&str| {
+            let (name, network) = host.split_once('.').unwrap_or((host, ""));
+            let mut networks = self.survey.networks_of(server);
+            names(server).any(|it| it == name)
+                && (network.is_empty() || networks.any(|it| it["Name"] == network))
+        };
+        hosts.iter().any(is_name) && self.has_ports(server)
     }
-    ports
 }
 
 /// The words that stand where hosts do. A database or a user often has the name of its client.

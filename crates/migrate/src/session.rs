@@ -26,6 +26,8 @@ pub struct Options {
     pub socket: String,
     /// The names of obstacles that are accepted.
     pub ignore: Vec<String>,
+    /// The services that stop last, in this order.
+    pub stop_order: Vec<String>,
     /// The limit of each wait for tasks.
     pub timeout: Duration,
     /// The time for open requests between the switch of ports and the stop of the old tasks.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::engine::Call;
-use crate::objects::{Container, Object, Volume};
+use crate::objects::{Container, Object, Volume, service_of_task};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
@@ -65,6 +65,8 @@ pub(crate) enum Step {
     Missing(Vec<String>),
     /// Returns those of these paths that lead by links or mounts to the volumes of a daemon, each with its spellings there.
     Respell(BTreeSet<String>),
+    /// Returns the host's scripts and schedules that name the directory of dockerd's volumes.
+    Scripts,
     /// Returns the ports of a container that IPv6 clients reach only by dockerd's proxy.
     ProxiedPorts(Box<Container>),
     /// Returns the places at which one mount of a container covers another.
@@ -128,8 +130,8 @@ pub(crate) struct Sender {
     pub(crate) is_local: bool,
 }
 
-/// The TCP ports that a container serves to others, and its peers.
-#[derive(Serialize, Deserialize)]
+/// The ports that a container serves to others, by TCP unless they say otherwise, and its peers.
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Listener {
     pub(crate) task: String,
     pub(crate) is_in_netd: bool,
@@ -139,11 +141,30 @@ pub(crate) struct Listener {
     pub(crate) bound_ports: BTreeSet<u16>,
     /// On 127.0.0.1.
     pub(crate) local_ports: BTreeSet<u16>,
+    /// Those of UDP sockets without a peer.
+    pub(crate) udp_ports: BTreeSet<u16>,
+    /// Whether it has a Unix socket with a path.
+    pub(crate) has_socket_file: bool,
     /// The other ends of its open and recent connections.
     pub(crate) peers: BTreeSet<SocketAddr>,
 }
 
 impl Listener {
+    /// Those of a service's tasks.
+    pub(crate) fn of<'a>(
+        all: &'a [Self],
+        service: &'a str,
+    ) -> impl Iterator<Item = &'a Self> + Clone {
+        all.iter()
+            .filter(move |it| service_of_task(&it.task) == Some(service))
+    }
+
+    pub(crate) fn has_ports(&self) -> bool {
+        [&self.ports, &self.bound_ports, &self.udp_ports]
+            .iter()
+            .any(|it| !it.is_empty())
+    }
+
     pub(crate) fn serves(&self, port: u16) -> bool {
         self.ports.contains(&port) || self.bound_ports.contains(&port)
     }

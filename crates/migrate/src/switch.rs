@@ -15,7 +15,6 @@ use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::Group;
 use crate::objects::{Container, Object, items, text};
-use crate::order::stop_order;
 use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;
@@ -236,7 +235,7 @@ impl Migration {
 
     /// Stops the swarm's tasks, and sees their containers end. Jobs stay as they are: any update would run them.
     pub(crate) async fn park(&self, survey: &Survey, group: &Group) -> Result<()> {
-        for part in stop_order(group, survey) {
+        for part in group.parts(&self.options.stop_order) {
             self.park_at_once(survey, &part).await?;
         }
         Ok(())

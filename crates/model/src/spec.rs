@@ -34,7 +34,9 @@ pub use network::{BadNetwork, NetworkSpec, SubnetSpec};
 pub use node::{Availability, NodeSpec, Role};
 pub use placement::{BadConstraint, Constraint, Operator, Placement, Platform};
 pub use service::{BadService, EndpointSpec, MAX_REPLICAS, Mode, PublishSpec, ServiceSpec};
-pub use takeover::{BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, MOVED_LABEL, SwarmClaim};
+pub use takeover::{
+    BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, MOVED_LABEL, Returned, SwarmClaim,
+};
 pub use task::{
     DataFile, Health, NetworkUse, Process, Resources, RestartCondition, RestartSpec, TaskSpec,
 };

@@ -101,12 +101,28 @@ eventually in_swarm store ls /data/rows
 eventually in_swarm writer sh -c 'netstat -tn | grep ":5432 *TIME_WAIT" && netstat -ltn | grep :80'
 eventually migrate move store writer
 prints last inside store cat /data/rows
+netctl cluster backup state >&2
 echo password | netctl secret create password - >/dev/null
 netctl backup enable --repository "$PWD/repository" --password-secret password --schedule manual >&2
 refuses "netd's backups of store, writer would end" migrate back store writer
 migrate back store writer --ignore backups >&2
 prints 'last last' sorted cat swarm/n1/volumes/store/_data/rows
 prints 1 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' store
+
+# An idle client does not show its server, so the operator states the order. It holds for the return too.
+swarm network create -d overlay books >/dev/null
+common[1]=books
+printf '%s 5433' "$NODE" | swarm secret create server - >/dev/null
+start ledger "${common[@]}" -p mode=host,target=5432,published=5433 --mount src=ledger,dst=/data web:1 \
+    sh -c 'trap "exit 0" TERM; touch /data/rows; nc -ll -p 5432 -e sh -c "head -1 >>/data/rows" & wait'
+start idle "${common[@]}" --secret server --mount src=idle,dst=/data web:1 \
+    sh -c 'trap "echo last | nc -w 5 \$(cat /run/secrets/server); exit 0" TERM; httpd -p 80; sleep 999 & wait'
+for name in ledger idle; do eventually in_swarm $name sh -c 'netstat -ltn | grep 0.0.0.0:[58]'; done
+eventually refuses 'ledger: idle may still write to it*--stop-order ledger,idle' migrate move ledger idle
+refuses 'the swarm has no service legder' migrate move ledger idle --stop-order idle,legder
+eventually migrate move ledger idle --stop-order idle,ledger
+migrate back ledger idle --ignore backups >&2
+prints 'last last' sorted cat swarm/n1/volumes/ledger/_data/rows
 
 # The swarm enforces no list that it stores, and knows no encryption of a whole cluster.
 swarm network create -d overlay -o netd.allow.from=api listed >/dev/null
@@ -117,3 +133,10 @@ eventually swarm network create -d overlay --ingress --opt encrypted ingress
 eventually refuses 'only the swarm encrypts its ingress network' migrate plan
 netctl cluster update --encrypted >&2
 refuses 'restriction encrypted only in netd*restriction netd.allow.from only in netd' migrate back guarded
+
+# A backup from before a return starts no twins without data.
+netctl cluster leave --force >&2
+prints '*store, writer is left out*' sh -c '"$@" 2>&1' - "$PROGRAMS/netctl" --socket n1.sock cluster restore state --advertise-addr "$NODE" --listen-addr 0.0.0.0:2378
+prints 'many nested pulled' sorted docker service ls --format '{{.Name}}'
+eventually migrate move store writer --ignore ingress
+prints 'last last last' sorted inside store cat /data/rows

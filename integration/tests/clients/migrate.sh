@@ -365,7 +365,7 @@ start logs --label com.docker.stack.namespace=logs --constraint node.hostname==n
     --publish published=12202,target=8080,mode=host web:1
 start exporter --label com.docker.stack.namespace=logs --constraint node.hostname==n1 --network host web:1 sleep 999
 for name in logs exporter; do eventually in_swarm n1 $name true; done
-eventually migrate move logs
+eventually migrate move logs --stop-order exporter,logs
 refuses 'processes of n1*12201/udp' sending migrate back logs
 start thief --constraint node.hostname==n1 --publish published=12202,target=80,mode=host web:1 false
 eventually prints '?*' swarm service ps -q thief

@@ -21,6 +21,9 @@ pub(crate) struct Migrate {
     /// Accept the obstacle whose message offers this name; may be repeated
     #[arg(long, global = true, value_name = "NAME")]
     ignore: Vec<String>,
+    /// Services of a group in the order of their stops, clients before their servers; others stop first; may be repeated
+    #[arg(long, global = true, value_name = "SERVICE,...", value_delimiter = ',')]
+    stop_order: Vec<String>,
     /// Time for tasks to stop, or to become healthy; a move that exceeds it is undone
     #[arg(long, global = true, value_name = "TIME", value_parser = millis, default_value = "3m")]
     timeout: u64,
@@ -68,6 +71,7 @@ impl Migrate {
         migrate::Options {
             socket: self.docker_socket.clone(),
             ignore: self.ignore.clone(),
+            stop_order: self.stop_order.clone(),
             timeout: if self.timeout == 0 {
                 Duration::MAX
             } else {

@@ -74,6 +74,16 @@ fn details(plan: &Plan) -> Vec<String> {
     let mut lines = remarks(&plan.remarks, "");
     for group in &plan.groups {
         lines.push(heading(group));
+        if group.services.len() > 1 {
+            let steps = group
+                .stop_order
+                .iter()
+                .map(|it| Vec::from_iter(it.iter().cloned()).join(", "));
+            lines.push(format!(
+                "  stops: {}",
+                Vec::from_iter(steps).join("; then ")
+            ));
+        }
         for service in &group.services {
             lines.push(format!("  {}", service.name));
             lines.extend(service.data.iter().map(|it| format!("    data: {it}")));

@@ -1,10 +1,11 @@
 //! Guards of a takeover, by the labels of its journal. That is the newest config with [`JOURNAL_LABEL`].
 
 use model::Id;
-use model::spec::{Availability, JOURNAL_LABEL, MOVED_LABEL, ServiceSpec, SwarmClaim};
+use model::spec::{Availability, JOURNAL_LABEL, MOVED_LABEL, Returned, ServiceSpec, SwarmClaim};
 
 use super::{CommandError, VolumeRefusal};
-use crate::object::{Network, Node, Service, TaskState};
+use crate::draft::Draft;
+use crate::object::{Network, Node, Service, TaskState, Volume};
 use crate::scheduler::meets;
 use crate::state::State;
 use crate::volumes::claim::{mounts, named_mounts};
@@ -99,6 +100,24 @@ pub(super) fn check_pins(
         .into());
     }
     Ok(())
+}
+
+/// Takes the stacks that the swarm runs again out of a restored state.
+pub fn forget_returned(draft: &mut Draft, returned: Returned) {
+    for name in &returned.services {
+        if let Some(service) = draft.named::<Service>(name).cloned() {
+            super::service::remove(draft, &service);
+        }
+    }
+    for name in &returned.volumes {
+        if let Some(id) = draft.named::<Volume>(name).map(|it| it.id) {
+            draft.remove::<Volume>(id);
+        }
+    }
+    if let Some(mut journal) = draft.takeover_journal().cloned() {
+        journal.spec.data = returned.journal;
+        draft.put(journal);
+    }
 }
 
 /// Refuses the removal of a journal that a stack needs for its return.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::NodeApi as _;
 
-use crate::data::{binds, bound_paths, has_volumes_by_slot, locate, names};
+use crate::data::{bound_paths, has_volumes_by_slot, has_writable_bind, locate, names};
 use crate::error::{Error, Result};
 use crate::journal::{Group, Member, Phase, VolumeCopy};
 use crate::objects::{Object, list};
@@ -241,8 +241,7 @@ fn check_silent_writers(
     let has_hidden_node = survey.nodes.iter().any(|it| {
         it.status["State"] == "ready" && survey.members().all(|known| known.0.id != it.id)
     });
-    let writes = !member.volumes.is_empty()
-        || has_hidden_node && binds(&service.spec).any(|it| it["ReadOnly"] != true);
+    let writes = !member.volumes.is_empty() || has_hidden_node && has_writable_bind(&service.spec);
     if let Some(task) = tasks
         .iter()
         .find(|it| it.service == name && it.state == "running" && is_silent(&it.node) && writes)

@@ -63,7 +63,11 @@ pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
                 .iter()
                 .flatten()
                 .filter(|it| all.iter().all(|own| own.port() != it.0.port()));
+            let unconnected = sockets(&process, "udp", CLOSE).into_iter();
+            let unconnected = unconnected.filter(|it| !it.0.ip().is_loopback());
             Listener {
+                udp_ports: unconnected.map(|it| it.0.port()).collect(),
+                has_socket_file: read(process.join("net/unix")).contains(" /"),
                 peers: outgoing.map(|it| it.1).collect(),
                 task,
                 is_in_netd,

@@ -73,6 +73,16 @@ impl Migration {
         remarks.notes.extend(groups.iter().flat_map(differences));
         for (_, machine) in survey.members() {
             examine(machine, groups, &self.options, &mut remarks);
+            let node = &machine.node;
+            let waiting = groups.iter().filter(|it| it.phase == Phase::Swarm);
+            if waiting
+                .flat_map(Group::volumes)
+                .any(|it| it.node == node.name)
+            {
+                for script in self.on::<Vec<String>>(node, Step::Scripts).await? {
+                    remarks.object(&self.options, "scripts", format!("{}: {script} names the directory of dockerd's volumes, and a backup of that would succeed without the moved ones: add netd's, or see `netctl backup`", node.name));
+                }
+            }
         }
         Ok(remarks)
     }
@@ -170,7 +180,7 @@ fn differences(group: &Group) -> Vec<String> {
         ),
         (
             group.services.len() > 1,
-            "unlike in an update, all services of a group stop; clients are first if their connections, variables or configs show their servers: first scale others to 0 if they still write while they stop",
+            "unlike in an update, all services of a group stop, known clients before their servers: `plan` shows that order, and --stop-order changes it",
         ),
         (
             true,

@@ -21,6 +21,17 @@ impl ServiceSpec {
     }
 }
 
+/// The parts of a backup that have returned to the swarm since it was made.
+#[derive(Clone, Debug)]
+pub struct Returned {
+    /// Their names.
+    pub services: Vec<String>,
+    /// Their names.
+    pub volumes: Vec<String>,
+    /// The journal without them.
+    pub journal: Vec<u8>,
+}
+
 /// A name or number that belongs to the swarm, and that netd's services must not take.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SwarmClaim {

@@ -116,12 +116,20 @@ pub(super) async fn restore_with(
 ) -> Result<Accepted, Refusal> {
     let before = state_file::read(&wanted.data.0);
     let before = before.map_err(|error| Refusal::Unusable(error.to_string()))?;
-    let (used_addresses, warnings) = super::address::restore::in_use(&before.state).await;
+    let (used_addresses, mut warnings) = super::address::restore::in_use(&before.state).await;
+    let (returned, warning) = match before.state.takeover_journal() {
+        Some(journal) => migrate::returned(&journal.spec.data)
+            .await
+            .map_err(|error| Refusal::Unusable(error.to_string()))?,
+        None => (None, None),
+    };
+    warnings.extend(warning);
     let restoring = cluster::RestoreRequest {
         source,
         address: place(&wanted.place)?,
         before,
         used_addresses,
+        returned,
     };
     let node = membership(agent)?.restore(restoring).await?;
     let id = entered(agent, node).await.id;

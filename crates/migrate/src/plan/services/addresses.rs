@@ -6,9 +6,10 @@ use std::net::{IpAddr, SocketAddr};
 use ipnetwork::IpNetwork;
 
 use super::{Check, stated_texts};
-use crate::objects::{items, service_of_task, text};
+use crate::objects::{items, text};
 use crate::plan::subnets;
 use crate::spec;
+use crate::step::Listener;
 
 impl Check<'_> {
     pub(super) fn addresses(&mut self) {
@@ -21,11 +22,7 @@ impl Check<'_> {
         let hosts = BTreeSet::from_iter(hosts);
         // A task on the network `host` has the node's own sockets and routes.
         let is_on_host = survey.is_on_host(service);
-        let own = self
-            .around
-            .listeners
-            .iter()
-            .filter(|it| !is_on_host && service_of_task(&it.task) == Some(service.name()));
+        let own = Listener::of(&self.around.listeners, service.name()).filter(|_| !is_on_host);
         let connected = own.flat_map(|it| it.peers.iter().map(SocketAddr::ip));
         let peers = BTreeSet::from_iter(connected.chain(hosts.iter().copied()));
         self.gateways(&peers);

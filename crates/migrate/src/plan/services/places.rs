@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Check;
-use crate::data::{binds, has_volumes_by_slot, names};
+use crate::data::{has_volumes_by_slot, has_writable_bind, names};
 use crate::objects::{Object, Volume, list};
 use crate::spec;
 use crate::survey::Machine;
@@ -20,10 +20,7 @@ impl<'a> Check<'a> {
         if spec::is_global(spec) || self.survey.tasks(&service.id).next().is_some() {
             return;
         }
-        if member.nodes.is_empty()
-            && self.allowed().count() > 1
-            && binds(spec).any(|it| it["ReadOnly"] != true)
-        {
+        if member.nodes.is_empty() && self.allowed().count() > 1 && has_writable_bind(spec) {
             self.remarks.object(self.options, service.name(), "without a task it is not clear which node has the files of its binds: give it a constraint for one".to_owned());
         }
         let has_data = |volume: &Volume| {

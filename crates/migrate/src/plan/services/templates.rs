@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::Check;
-use crate::data::{binds, hides_slots};
+use crate::data::{binds, has_writable_bind, hides_slots};
 use crate::objects::{Object, items, text};
 use crate::spec;
 
@@ -46,8 +46,7 @@ impl Check<'_> {
         if spec::named_volumes(spec).any(is_by_both) && self.member.nodes.len() > 1 {
             self.block("the names of its volumes have the node and the slot, and slots may change nodes: make each a service with a constraint");
         }
-        let has_data =
-            !self.member.volumes.is_empty() || binds(spec).any(|it| it["ReadOnly"] != true);
+        let has_data = !self.member.volumes.is_empty() || has_writable_bind(spec);
         let stated = json!([
             container["Hostname"],
             container["Env"],
