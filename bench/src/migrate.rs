@@ -26,7 +26,10 @@ pub(super) fn run() -> Result<Vec<Row>> {
     })?;
     let mut seconds = 0.0;
     let mut moving = |stack: &str| {
-        seconds += timed(|| lab.migrate(&format!("move {stack}")).map(drop))?;
+        seconds += timed(|| {
+            lab.migrate(&format!("move {stack} --ignore twice"))
+                .map(drop)
+        })?;
         Ok(())
     };
     let web = under_load(&lab, WEB, || moving("site"))?;

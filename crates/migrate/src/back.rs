@@ -32,7 +32,7 @@ impl Migration {
     pub async fn back(&self, stacks: &[String]) -> Result<()> {
         self.alone(async {
             let (mut journal, survey) = self.open().await?;
-            self.check_stop_order(&survey)?;
+            self.check_stop_order(&survey, &journal.groups)?;
             let mut selected = select(groups(&survey, &journal), stacks)?;
             for group in &selected {
                 self.check_return(&survey, group, &selected).await?;

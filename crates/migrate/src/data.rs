@@ -39,6 +39,8 @@ pub(crate) struct Located {
     pub(crate) blockers: BTreeSet<String>,
     /// The paths at which its replicas have unnamed volumes with files. These do not move.
     pub(crate) left: BTreeSet<String>,
+    /// A sentence for each copy of its volumes that does not move.
+    pub(crate) unused: BTreeSet<String>,
 }
 
 fn is_below(path: &str, roots: &[&str]) -> bool {
@@ -433,8 +435,8 @@ impl Located {
                     list(&chosen)
                 ));
             } else if !filled.is_subset(&chosen) {
-                self.notes.insert(format!(
-                    "the unused copy of volume {name} on {} stays in dockerd, as `_data.unused`",
+                self.unused.insert(format!(
+                    "volume {name} also has files on {}, which may be the right ones after a failover, and stay in dockerd as `_data.unused`: compare them",
                     list(filled.difference(&chosen))
                 ));
             }

@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
+/// It stands between an obstacle and its name.
+pub(crate) const OFFER: &str = " (or use --ignore ";
+
 /// A command has not done all that it was to do. It can be repeated.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -53,6 +56,18 @@ impl From<serde_json::Error> for Error {
 }
 
 impl Error {
+    /// Each obstacle with its name, if the operator may accept all of them.
+    #[must_use]
+    pub fn offers(&self) -> Option<Vec<(&str, &str)>> {
+        let Self::Blocked(reasons) = self else {
+            return None;
+        };
+        let offers = reasons
+            .iter()
+            .map(|it| it.strip_suffix(')')?.rsplit_once(OFFER));
+        offers.collect()
+    }
+
     pub(crate) fn blocked(reason: impl Into<String>) -> Self {
         Self::Blocked(vec![reason.into()])
     }

@@ -78,6 +78,26 @@ impl Migration {
         .await
     }
 
+    /// Removes the journal, and with it netd's refusals of the names, ports and volumes that dockerd has.
+    ///
+    /// # Errors
+    /// When a stack needs it for its return.
+    pub async fn forget(&self) -> Result<()> {
+        self.alone(async {
+            let journal = Journal::read(&self.netd).await?;
+            let open = journal.groups.iter().filter(|_| !journal.is_final);
+            let reason = |it: &Group| {
+                format!(
+                    "{} needs the journal: first run `netctl migrate back` or `finish`",
+                    it.name()
+                )
+            };
+            refuse(open.map(reason).collect())?;
+            journal.remove(&self.netd).await
+        })
+        .await
+    }
+
     /// Records the volumes that stay in dockerd, and the daemons that go on running containers.
     async fn note_remains(&self, journal: &mut Journal, machines: &[Machine]) -> Result<()> {
         let moved = Vec::from_iter(
@@ -226,7 +246,18 @@ impl Migration {
         );
         if !running.is_empty() {
             return Ok(Some(format!(
-                "dockerd keeps its socket for {running}: stop them, and repeat this command"
+                "dockerd keeps its socket for {running}: move them to netd, remove them there, and repeat this command"
+            )));
+        }
+        let stopped = machine
+            .facts
+            .containers
+            .iter()
+            .filter(|it| it.service().is_none() && !it.labels.contains_key(Container::HOLDER));
+        let stopped = list(stopped.map(Container::name));
+        if !stopped.is_empty() {
+            return Ok(Some(format!(
+                "dockerd keeps its socket for the stopped {stopped}, which cannot start without it: save their files, remove them, and repeat this command"
             )));
         }
         if let Some(reason) = self.on::<Option<String>>(node, Step::RetireDockerd).await? {

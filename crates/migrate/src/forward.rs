@@ -40,7 +40,7 @@ impl Migration {
         self.alone(async {
             let (mut journal, survey) = self.open().await?;
             refuse(survey.absences())?;
-            self.check_stop_order(&survey)?;
+            self.check_stop_order(&survey, &journal.groups)?;
             let mut selected = select(groups(&survey, &journal), stacks)?;
             // An interrupted group may be down, and must not wait for an obstacle of a moved one.
             selected.sort_by_key(|it| it.phase == Phase::Moved);
@@ -363,6 +363,9 @@ impl Migration {
         }
         self.note_specs(group).await?;
         journal.enter(&self.netd, group, Phase::Switching).await?;
+        // The wait may be interrupted. Both steps come again at the end, and a missing guard is an error only there.
+        self.park_for_good(survey, group).await?;
+        let _ = self.add_guards(group).await;
         self.await_health(survey, group).await?;
         self.until(async || self.idle_volumes(group).await).await
     }

@@ -16,7 +16,8 @@ use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::objects::{Object, list, text};
 
-const PREFIX: &str = "netd-migrate.";
+/// The start of the names of its configs.
+pub const JOURNAL_PREFIX: &str = "netd-migrate.";
 
 /// The progress of a group.
 ///
@@ -238,6 +239,21 @@ impl Journal {
         self.write(netd).await
     }
 
+    /// Managers let only a journal without claims go.
+    pub(crate) async fn remove(self, netd: &Client) -> Result<()> {
+        let mut empty = Self {
+            number: self.number,
+            ..Self::default()
+        };
+        empty.write(netd).await?;
+        for id in versions(netd).await?.values() {
+            Call::delete(format!("/configs/{id}"))
+                .to::<Value>(netd)
+                .await?;
+        }
+        Ok(())
+    }
+
     pub(crate) async fn write(&mut self, netd: &Client) -> Result<()> {
         let earlier = versions(netd).await?;
         if earlier.keys().any(|it| *it > self.number) {
@@ -271,7 +287,7 @@ impl Journal {
             IN_SWARM_LABEL: Vec::from_iter(BTreeSet::from_iter(in_swarm)).join(","),
             BORROWED_LABEL: Vec::from_iter(BTreeSet::from_iter(borrowed.map(|it| &*it.name))).join(","),
         });
-        let spec = json!({"Name": format!("{PREFIX}{}", self.number + 1), "Labels": labels, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
+        let spec = json!({"Name": format!("{JOURNAL_PREFIX}{}", self.number + 1), "Labels": labels, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
         Call::post("/configs/create", spec)
             .to::<Value>(netd)
             .await?;
@@ -290,6 +306,6 @@ async fn versions(netd: &Client) -> Result<BTreeMap<u64, String>> {
     let configs: Vec<Object> = Call::get("/configs").to(netd).await?;
     Ok(configs
         .into_iter()
-        .filter_map(|it| Some((it.name().strip_prefix(PREFIX)?.parse().ok()?, it.id)))
+        .filter_map(|it| Some((it.name().strip_prefix(JOURNAL_PREFIX)?.parse().ok()?, it.id)))
         .collect())
 }

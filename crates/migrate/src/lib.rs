@@ -31,6 +31,7 @@ mod objects;
 mod order;
 mod plan;
 mod prepare;
+#[cfg(target_os = "linux")]
 mod restore;
 mod room;
 mod servers;
@@ -43,9 +44,10 @@ mod switch;
 
 pub use claims::{LiveClaims, live_claims};
 pub use error::Error;
-pub use journal::Phase;
+pub use journal::{JOURNAL_PREFIX, Phase};
 #[cfg(target_os = "linux")]
 pub use node::serve;
 pub use plan::{GroupPlan, Plan, Remarks, ServicePlan};
+#[cfg(target_os = "linux")]
 pub use restore::returned;
 pub use session::{Migration, Options};

@@ -82,7 +82,7 @@ impl Migration {
     }
 }
 
-/// The ports that each service of a group states, or has connections to. The kernel has not chosen those.
+/// The ports that each service of a group states, or has connections to.
 fn used_ports(
     survey: &Survey,
     sockets: &[Listener],
@@ -96,6 +96,8 @@ fn used_ports(
         let texts = stated_texts(service, survey);
         let words = texts.split(|it: char| !it.is_ascii_alphanumeric());
         let peers = Listener::of(sockets, service.name()).flat_map(|it| &it.peers);
+        // A peer may have learnt a random port, and the undo of a group that is down must not wait for that.
+        let peers = peers.filter(|_| !group.stops_first);
         let ports = words.filter_map(|it| it.parse().ok());
         (
             service.name().to_owned(),

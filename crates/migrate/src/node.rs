@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
+pub(crate) use self::facts::volumes;
 use crate::engine::Call;
 use crate::error::{Error, Result, found};
 use crate::holders::hold_volume;
@@ -91,10 +92,10 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             json!(blocking("/".into(), missing).await?)
         }
         Step::Respell(paths) => json!(node.respell(paths).await?),
-        Step::Scripts => {
-            let search = |volumes: &Path| scripts::naming(volumes, &scripts::PLACES);
-            json!(blocking(node.directory("volumes").await?, search).await?)
-        }
+        Step::Scripts {
+            services,
+            is_return,
+        } => json!(node.scripts(services, is_return).await?),
         Step::ProxiedPorts(it) => {
             let ports = move |proc: &Path| containers::proxied_ports(proc, &it);
             json!(blocking("/proc".into(), ports).await?)
@@ -220,6 +221,26 @@ impl Daemons<'_> {
             .await?;
         let loaded = self.netd.load_images(archive).await?.pop();
         loaded.ok_or_else(|| Error::blocked(format!("dockerd has sent an empty archive for {id}")))
+    }
+
+    async fn scripts(&self, services: Vec<String>, is_return: bool) -> Result<Vec<String>> {
+        let own = self.netd.host().await?.state_dir;
+        let info: Value = Call::get("/info").to(&self.dockerd).await?;
+        blocking(text(&info["DockerRootDir"]).into(), move |theirs| {
+            let (from, to, program) = if is_return {
+                (&*own, theirs, "netctl")
+            } else {
+                (theirs, &*own, "docker")
+            };
+            let departure = scripts::Departure {
+                from,
+                to,
+                program,
+                services: &services,
+            };
+            scripts::outdated(&departure, &scripts::PLACES)
+        })
+        .await
     }
 
     /// A volume of dockerd that no running container has.

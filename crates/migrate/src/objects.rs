@@ -90,6 +90,15 @@ impl Container {
         ["running", "paused", "restarting"].contains(&&*self.state)
     }
 
+    /// Whether it runs without a service, and has Docker's socket.
+    pub(crate) fn is_watcher(&self) -> bool {
+        let has_socket = self
+            .mounts
+            .iter()
+            .any(|it| it.source.ends_with("/docker.sock"));
+        has_socket && self.runs() && self.service().is_none()
+    }
+
     pub(crate) fn volumes(&self) -> impl Iterator<Item = &MountPoint> {
         self.visible_mounts().filter(|it| !it.name.is_empty())
     }

@@ -69,6 +69,12 @@ impl Roles {
         self.needed[client].contains(server) && !self.needed[server].contains(client)
     }
 
+    /// A database may name its application, for a callback.
+    fn is_sure_client(&self, client: &str, server: &str) -> bool {
+        let rank = self.all[client].rank;
+        self.precedes(client, server) && rank <= self.all[server].rank && rank != Rank::Backend
+    }
+
     /// Clients stop before their servers. Otherwise, and within a cycle, ranks decide. The `stated` services are last.
     pub(crate) fn stops(&self, stated: &[String]) -> Stops {
         let (mut left, mut stops) = (BTreeMap::from_iter(&self.all), Stops::new());
@@ -97,13 +103,10 @@ impl Roles {
     pub(crate) fn doubt(&self, stated: &[String]) -> Option<(String, String)> {
         let stops = self.stops(stated);
         let is_safe = |first: &String, later: &String| {
-            let ranks = [first, later].map(|it| self.all[it].rank);
             if stated.contains(first) && stated.contains(later) {
-                !self.precedes(later, first)
+                !self.is_sure_client(later, first)
             } else {
-                !self.all[later].reachable.contains(first)
-                    // A database may name its application, for a callback.
-                    || self.precedes(first, later) && ranks.is_sorted() && ranks[0] != Rank::Backend
+                !self.all[later].reachable.contains(first) || self.is_sure_client(first, later)
             }
         };
         let pairs = stops.iter().enumerate().flat_map(|(index, step)| {
@@ -136,6 +139,13 @@ fn restate(mut stops: Stops, stated: &[String]) -> Stops {
 }
 
 impl Group {
+    /// The services that were to stop after a `stated` one, and that the list lacks.
+    pub(crate) fn omitted<'a>(&'a self, stated: &'a [String]) -> impl Iterator<Item = &'a String> {
+        let steps = self.stops.iter();
+        let later = steps.skip_while(|step| stated.iter().all(|it| !step.contains(it)));
+        later.skip(1).flatten().filter(|it| !stated.contains(it))
+    }
+
     /// Its parts in the order of their stops.
     pub(crate) fn parts(&self, stated: &[String]) -> Vec<Self> {
         let others = self.services.keys();
@@ -240,5 +250,6 @@ mod tests {
         assert_eq!(Vec::from_iter(stops.iter().map(list)), ["app", "db"]);
         let callback = [("app", Rank::WithoutData, ""), ("db", Rank::Backend, "app")];
         assert_eq!(doubted(&callback, "").unwrap(), "db");
+        assert_eq!(doubted(&callback, "app db"), None);
     }
 }

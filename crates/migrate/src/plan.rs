@@ -15,7 +15,7 @@ pub(crate) use self::nodes::split_watchers;
 pub(crate) use self::services::stated_texts;
 use crate::data::{foreign_users, locate, needed_paths, stray_volumes};
 use crate::engine::Call;
-use crate::error::{Error, Result, refuse};
+use crate::error::{Error, OFFER, Result, refuse};
 use crate::guards::{gaps, late_files};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::{Object, items, list, text};
@@ -86,8 +86,7 @@ impl Remarks {
         if options.ignore.iter().any(|it| it == name) {
             self.notes.insert(reason);
         } else {
-            self.blockers
-                .insert(format!("{reason} (or use --ignore {name})"));
+            self.blockers.insert(format!("{reason}{OFFER}{name})"));
         }
     }
 }
@@ -354,7 +353,7 @@ impl Migration {
 
     /// Also records the order of stops in the groups that have not begun to move.
     pub(crate) async fn examine(&self, survey: &Survey, groups: &mut [Group]) -> Result<Plan> {
-        self.check_stop_order(survey)?;
+        self.check_stop_order(survey, &[])?;
         let mut plan = Plan {
             remarks: self.examine_nodes(survey, groups).await?,
             groups: Vec::new(),
@@ -389,7 +388,13 @@ impl Migration {
                     .service(&member.id)
                     .filter(|_| group.phase == Phase::Swarm)
                 {
-                    shown.remarks = services::examine(service, survey, &around, &self.options);
+                    shown.remarks = services::examine(
+                        service,
+                        survey,
+                        &around,
+                        &self.options,
+                        group.stops_first,
+                    );
                     if let Some((_, reason)) = doubt.take_if(|it| it.0 == *name) {
                         shown.remarks.object(&self.options, "order", reason);
                     }
@@ -419,6 +424,7 @@ impl Migration {
             if group.phase == Phase::Swarm {
                 plan.remarks.blockers.extend(split_volumes(group, survey));
                 plan.remarks.blockers.extend(foreign_users(group, survey));
+                self.check_scripts(survey, group, &mut plan.remarks).await?;
                 self.check_room(Side::Netd, survey, group, &mut plan.remarks)
                     .await?;
             }
@@ -434,14 +440,16 @@ impl Migration {
         Ok(plan)
     }
 
-    pub(crate) fn check_stop_order(&self, survey: &Survey) -> Result<()> {
-        let stated = self.options.stop_order.iter();
-        let unknown = stated.filter(|name| survey.services.iter().all(|it| it.name() != *name));
-        refuse(
-            unknown
-                .map(|it| format!("--stop-order: the swarm has no service {it}"))
-                .collect(),
-        )
+    /// `begun` are the groups that have their order.
+    pub(crate) fn check_stop_order(&self, survey: &Survey, begun: &[Group]) -> Result<()> {
+        let stated = &self.options.stop_order;
+        let is_unknown = |name: &&String| survey.services.iter().all(|it| it.name() != *name);
+        let unknown = stated.iter().filter(is_unknown);
+        let unknown = unknown.map(|it| format!("--stop-order: the swarm has no service {it}"));
+        let omitted = begun.iter().flat_map(|it| it.omitted(stated));
+        let omitted = omitted
+            .map(|it| format!("--stop-order lacks {it}, which would stop before its clients"));
+        refuse(unknown.chain(omitted).collect())
     }
 
     /// The obstacles that only the nodes of a service's tasks can see.

@@ -11,36 +11,42 @@ use tokio::time::timeout;
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::journal::{Group, Journal};
-use crate::objects::{Object, list};
+use crate::node::volumes;
+use crate::objects::{Object, Volume, list};
 use crate::spec;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The groups of a journal that the swarm runs now, by this node's dockerd, and a warning.
+/// The groups of a journal that the swarm runs now, by this node's dockerd, and warnings.
 ///
 /// # Errors
 /// When that dockerd is in a swarm, and cannot list its services.
-pub async fn returned(journal: &[u8]) -> Result<(Option<Returned>, Option<String>)> {
+pub async fn returned(journal: &[u8]) -> Result<(Option<Returned>, Vec<String>)> {
     let mut journal: Journal = serde_json::from_slice(journal).unwrap_or_default();
     if journal.is_final || journal.groups.is_empty() {
-        return Ok((None, None));
+        return Ok((None, Vec::new()));
     }
     let stacks = |groups: &[Group]| list(groups.iter().map(Group::name));
-    let Some(services) = swarm_services(&journal).await? else {
+    let Some(swarm) = ask_swarm(&journal).await? else {
         let warning = format!(
-            "this backup is from a takeover, and this node is in no swarm: if {} has returned there since, remove it here before other nodes join",
+            "this backup is from a takeover, and no swarm answers on this node: if {} has returned there since, remove it here",
             stacks(&journal.groups)
         );
-        return Ok((None, Some(warning)));
+        return Ok((None, vec![warning]));
     };
-    let has_returned = |group: &mut Group| {
-        let own = services.iter().filter(|it| group.has(&it.id));
-        let mut own = own.filter(|it| !spec::is_job(&it.spec)).peekable();
-        own.peek().is_some() && own.all(|it| !spec::is_parked(&it.spec))
-    };
-    let groups = Vec::from_iter(journal.groups.extract_if(.., has_returned));
+    let groups = Vec::from_iter(journal.groups.extract_if(.., |it| swarm.has_got_back(it)));
+    let unclear = journal
+        .groups
+        .iter()
+        .filter(|it| swarm.services_of(it).any(|it| !spec::is_parked(&it.spec)));
+    let mut warnings = Vec::from_iter(unclear.map(|it| {
+        format!(
+            "both clusters have started {}: see `netctl migrate status`",
+            it.name()
+        )
+    }));
     if groups.is_empty() {
-        return Ok((None, None));
+        return Ok((None, warnings));
     }
     let names = groups.iter().flat_map(|it| it.services.keys());
     let volumes = groups.iter().flat_map(Group::volumes);
@@ -49,12 +55,40 @@ pub async fn returned(journal: &[u8]) -> Result<(Option<Returned>, Option<String
         volumes: volumes.map(|it| it.name.clone()).collect(),
         journal: serde_json::to_vec(&journal)?,
     };
-    let warning = format!("{} is left out: the swarm runs it again", stacks(&groups));
-    Ok((Some(returned), Some(warning)))
+    warnings.push(format!(
+        "{} is left out: the swarm runs it again",
+        stacks(&groups)
+    ));
+    Ok((Some(returned), warnings))
+}
+
+struct Swarm {
+    services: Vec<Object>,
+    /// Those of one manager.
+    volumes: Vec<Volume>,
+}
+
+impl Swarm {
+    /// By their names, since a stack may have been removed and deployed again. Jobs are never parked.
+    fn services_of(&self, group: &Group) -> impl Iterator<Item = &Object> {
+        let all = self.services.iter();
+        all.filter(|it| group.services.contains_key(it.name()) && !spec::is_job(&it.spec))
+    }
+
+    /// Only a return takes the guards away, and gives services their stacks again.
+    fn has_got_back(&self, group: &Group) -> bool {
+        let mut guards = self.volumes.iter().filter(|it| it.is_guard());
+        let is_back = |it: &Object| {
+            !spec::is_parked(&it.spec) && it.spec["Labels"][Object::FORMER_STACK].is_null()
+        };
+        self.services_of(group).next().is_some()
+            && self.services_of(group).all(is_back)
+            && !guards.any(|guard| group.volumes().iter().any(|it| it.source == guard.name))
+    }
 }
 
 /// `None` if no dockerd of this node is in a swarm.
-async fn swarm_services(journal: &Journal) -> Result<Option<Vec<Object>>> {
+async fn ask_swarm(journal: &Journal) -> Result<Option<Swarm>> {
     let mut is_in_swarm = false;
     for socket in BTreeSet::from_iter(journal.sockets.values()) {
         let dockerd = Client::new(socket.clone());
@@ -63,14 +97,20 @@ async fn swarm_services(journal: &Journal) -> Result<Option<Vec<Object>>> {
         };
         if info["Swarm"]["LocalNodeState"] != "inactive" {
             is_in_swarm = true;
-            if let Ok(Ok(all)) = timeout(TIMEOUT, Call::get("/services").to(&dockerd)).await {
-                return Ok(Some(all));
+            let asking = async {
+                Ok::<_, Error>(Swarm {
+                    services: Call::get("/services").to(&dockerd).await?,
+                    volumes: volumes(&dockerd).await?,
+                })
+            };
+            if let Ok(Ok(swarm)) = timeout(TIMEOUT, asking).await {
+                return Ok(Some(swarm));
             }
         }
     }
     if is_in_swarm {
         return Err(Error::blocked(
-            "this backup is from a takeover, and its stacks may have returned to the swarm since: restore it on an active manager of the swarm",
+            "this backup is from a takeover, and its stacks may have returned to the swarm since: restore it on a manager of the swarm, after `docker swarm init --force-new-cluster` if that has lost its quorum",
         ));
     }
     Ok(None)

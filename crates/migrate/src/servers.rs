@@ -5,13 +5,12 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use regex::Regex;
-use serde_json::json;
 
 use crate::data::{binds, has_writable_bind};
 use crate::journal::Group;
 use crate::objects::{Object, items, text};
 use crate::order::{Rank, Role, Roles};
-use crate::plan::{stated_texts, subnets};
+use crate::plan::stated_texts;
 use crate::step::Listener;
 use crate::survey::{Survey, attachments};
 
@@ -87,30 +86,20 @@ impl Signs<'_> {
                     && Listener::of(self.sockets, server.name()).any(|it| it.has_socket_file))
     }
 
-    fn is_node(&self, address: IpAddr) -> bool {
-        self.survey.members().any(|(theirs, machine)| {
-            let stated = [
-                &theirs.status["Addr"],
-                &machine.facts.info["Swarm"]["NodeAddr"],
-            ];
-            stated.contains(&&json!(address)) || machine.facts.bridges.contains(&address)
-        })
-    }
-
     fn is_connected(&self, client: &Object, server: &Object) -> bool {
         let survey = self.survey;
         let is_published = |service: &Object, port: u16| {
             let mut all = items(&service.endpoint["Ports"]).iter();
             all.any(|it| it["PublishedPort"] == port)
         };
-        let subnets = Vec::from_iter(survey.networks_of(server).flat_map(subnets));
+        let addresses = addresses(server, survey);
         let mut peers = Listener::of(self.sockets, client.name()).flat_map(|it| &it.peers);
         peers.any(|peer| {
             let (address, port) = (peer.ip(), peer.port());
             let listens = Listener::of(self.sockets, server.name())
                 .any(|it| it.serves(port) || it.udp_ports.contains(&port));
-            if !self.is_node(address) {
-                listens && subnets.iter().any(|it| it.contains(address))
+            if !survey.is_node(address) {
+                listens && addresses.contains(&address)
             } else if survey.is_on_host(server) {
                 // Its sockets are those of the whole node.
                 listens && survey.services.iter().all(|it| !is_published(it, port))
@@ -129,6 +118,17 @@ impl Signs<'_> {
         };
         hosts.iter().any(is_name) && self.has_ports(server)
     }
+}
+
+/// The VIPs of a service, and the addresses of its tasks.
+pub(crate) fn addresses(service: &Object, survey: &Survey) -> BTreeSet<IpAddr> {
+    let vips = items(&service.endpoint["VirtualIPs"]).iter();
+    let tasks = survey.tasks(&service.id);
+    let networks = tasks.filter_map(|it| it.1.network_settings["Networks"].as_object());
+    let own = networks.flatten().map(|it| &it.1["IPAddress"]);
+    let all = vips.map(|it| &it["Addr"]).chain(own);
+    all.filter_map(|it| text(it).split('/').next()?.parse().ok())
+        .collect()
 }
 
 /// The words that stand where hosts do. A database or a user often has the name of its client.

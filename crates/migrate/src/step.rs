@@ -65,8 +65,11 @@ pub(crate) enum Step {
     Missing(Vec<String>),
     /// Returns those of these paths that lead by links or mounts to the volumes of a daemon, each with its spellings there.
     Respell(BTreeSet<String>),
-    /// Returns the host's scripts and schedules that name the directory of dockerd's volumes.
-    Scripts,
+    /// Returns the host's scripts and schedules that would miss these services, or their volumes, after a move or a return.
+    Scripts {
+        services: Vec<String>,
+        is_return: bool,
+    },
     /// Returns the ports of a container that IPv6 clients reach only by dockerd's proxy.
     ProxiedPorts(Box<Container>),
     /// Returns the places at which one mount of a container covers another.
@@ -141,7 +144,7 @@ pub(crate) struct Listener {
     pub(crate) bound_ports: BTreeSet<u16>,
     /// On 127.0.0.1.
     pub(crate) local_ports: BTreeSet<u16>,
-    /// Those of UDP sockets without a peer.
+    /// Those of UDP sockets without a peer, unless the kernel may have chosen them.
     pub(crate) udp_ports: BTreeSet<u16>,
     /// Whether it has a Unix socket with a path.
     pub(crate) has_socket_file: bool,

@@ -1,11 +1,12 @@
 //! Both clusters as they are now.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use api::NodeApi as _;
 use api::cluster::Node;
 use futures_util::future::{join_all, try_join_all};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::engine::Call;
 use crate::error::{Error, Result};
@@ -162,6 +163,17 @@ impl Survey {
             .filter(|it| it["Protocol"] == "udp")
             .filter_map(lost)
             .collect()
+    }
+
+    /// Whether a node has this address, in the swarm or on a bridge of dockerd.
+    pub(crate) fn is_node(&self, address: IpAddr) -> bool {
+        self.members().any(|(theirs, machine)| {
+            let stated = [
+                &theirs.status["Addr"],
+                &machine.facts.info["Swarm"]["NodeAddr"],
+            ];
+            stated.contains(&&json!(address)) || machine.facts.bridges.contains(&address)
+        })
     }
 
     pub(crate) fn is_on_host(&self, service: &Object) -> bool {

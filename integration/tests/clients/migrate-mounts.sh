@@ -90,6 +90,22 @@ start caller --label com.docker.stack.namespace=rpc --replicas 0 --env TARGET=rp
 eventually in_swarm rpc sh -c 'netstat -ltn | grep :50051'
 eventually refuses 'rpc does not listen on port 50051' migrate move rpc --timeout 5s
 
+# Services that rely on the way of their updates, or on their addresses.
+swarm network create -d overlay ring >/dev/null
+start worker web:1 sleep 999
+start ring --replicas 2 --network ring --endpoint-mode dnsrr web:1 sh -c 'httpd -p 80; while :; do sleep 30 | nc tasks.ring 80; sleep 0.2; done'
+start client web:1 sh -c 'while :; do sleep 30 | nc $0 2378; sleep 0.2; done' "$NODE"
+swarm run -d --name router --network none --stop-signal KILL -v "$PWD/docker.sock:/socket" web:1 >/dev/null
+eventually refuses "router has Docker's socket*it uses $NODE:2378, a server of a node*connected to each other" migrate move client ring
+swarm rm -f router >/dev/null
+swarm service rm ring client >/dev/null
+eventually refuses 'would run twice' migrate move worker
+answer() { echo "$1" | script --quiet --return --command "$PROGRAMS/netctl --socket n1.sock migrate move worker" /dev/null; }
+refuses 'would run twice*not accepted' answer n
+prints '*--ignore twice*runs in netd*' answer y
+swarm service update -d --force worker >/dev/null
+prints '*worker has changed in the swarm*' migrate status
+
 # A server with a published port outlasts a client without one.
 swarm network create -d overlay rows >/dev/null
 common=(--network rows --endpoint-mode dnsrr --stop-signal TERM)
@@ -121,6 +137,7 @@ for name in ledger idle; do eventually in_swarm $name sh -c 'netstat -ltn | grep
 eventually refuses 'ledger: idle may still write to it*--stop-order ledger,idle' migrate move ledger idle
 refuses 'the swarm has no service legder' migrate move ledger idle --stop-order idle,legder
 eventually migrate move ledger idle --stop-order idle,ledger
+refuses 'lacks ledger' migrate back ledger idle --stop-order idle
 migrate back ledger idle --ignore backups >&2
 prints 'last last' sorted cat swarm/n1/volumes/ledger/_data/rows
 
@@ -137,6 +154,8 @@ refuses 'restriction encrypted only in netd*restriction netd.allow.from only in 
 # A backup from before a return starts no twins without data.
 netctl cluster leave --force >&2
 prints '*store, writer is left out*' sh -c '"$@" 2>&1' - "$PROGRAMS/netctl" --socket n1.sock cluster restore state --advertise-addr "$NODE" --listen-addr 0.0.0.0:2378
-prints 'many nested pulled' sorted docker service ls --format '{{.Name}}'
+prints 'many nested pulled worker' sorted docker service ls --format '{{.Name}}'
+refuses 'service store has not moved' create store web:1
 eventually migrate move store writer --ignore ingress
 prints 'last last last' sorted inside store cat /data/rows
+refuses 'needs the journal' migrate forget

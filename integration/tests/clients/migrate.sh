@@ -218,7 +218,8 @@ prints '2 2' sorted in_swarm n2 db cat /data/file /data/unnamed/file
 # An old copy cannot be mounted until the return.
 returned=$(swarm service inspect -f '{{(index .Spec.TaskTemplate.ContainerSpec.Mounts 1).Source}}' db)
 swarm run --name exited --network none -v named:/data web:1 touch /data/stale
-migrate move db >&2
+refuses 'named also has files on n1' migrate move db
+migrate move db --ignore unused >&2
 refuses 'has not moved' create other --mount "src=$returned,dst=/data" web:1
 refuses 'named/_data' swarm run --rm --network none -v named:/data web:1 true
 migrate back db --ignore unnamed >&2
@@ -253,7 +254,7 @@ swarm run --rm --network none -v quiet:/data web:1 touch /data/stale
 start quiet --constraint node.hostname==n2 --mount src=quiet,dst=/data web:1
 eventually in_swarm n2 quiet touch /data/current
 eventually prints 1/1 swarm service ls -f name=quiet --format '{{.Replicas}}'
-migrate move quiet | { grep -q 'stopping the swarm' && daemon kill n2 && sleep 2 && daemon start n2 && touch restarted && cat >&2; } || test -e restarted
+migrate move quiet --ignore unused | { grep -q 'stopping the swarm' && daemon kill n2 && sleep 2 && daemon start n2 && touch restarted && cat >&2; } || test -e restarted
 eventually migrate back quiet
 eventually prints current in_swarm n2 quiet ls /data
 swarm service rm quiet >/dev/null
@@ -398,7 +399,8 @@ netctl network create near >/dev/null
 netctl network create --subnet 10.77.0.0/25 former >/dev/null
 refuses 'network near with other settings*network former has addresses of near' migrate plan
 netctl network rm near former >/dev/null
-prints '*side by side*gateway 10.77.0.1 in netd*runs in netd' migrate move loose
+refuses 'its ports answer only on' migrate move loose
+prints '*side by side*gateway 10.77.0.1 in netd*runs in netd' migrate move loose --ignore places
 (($(netctl service ps --quiet loose | wc -l) == 1)) || fail 'the task has been replaced'
 prints '10.77.0.*' netctl exec loose.1 sh -c 'grep "$(hostname)" /etc/hosts | tail -n 1'
 prints 0 service loose '{{len .Spec.TaskTemplate.Placement.Constraints}}'
@@ -416,14 +418,14 @@ wait $! && fail 'the return has dropped a change'
 prints '*loose has changed in netd*' cat returning
 refuses 'loose has changed in netd' migrate back loose --force
 # netd keeps what the swarm cannot start.
-migrate move loose >&2
+migrate move loose --ignore places >&2
 rm returning
 for node in n1 n2; do swarm node update --availability pause $node >/dev/null; done
 "$PROGRAMS/netctl" --socket n1.sock migrate back loose --ignore loose --ignore guest --ignore start:loose 2>returning &
 eventually grep -q 'starting the swarm' returning
 kill -INT $!
 wait $! && fail 'an interrupted return has succeeded'
-prints '*runs in netd' migrate move loose
+prints '*runs in netd' migrate move loose --ignore places
 for node in n1 n2; do swarm node update --availability active $node >/dev/null; done
 migrate back loose --ignore loose --ignore guest >&2
 prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' loose
@@ -431,7 +433,7 @@ prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraint
 refuses 'network near has not moved' create other --network near web:1
 
 # A client that joins its network meanwhile undoes the move.
-"$PROGRAMS/netctl" --socket n1.sock migrate --drain 1s move loose 2>progress &
+"$PROGRAMS/netctl" --socket n1.sock migrate --drain 1s move loose --ignore places 2>progress &
 eventually grep -q 'copying networks' progress
 kill -STOP $!
 start joined --replicas 0 --network near --endpoint-mode dnsrr web:1
@@ -441,7 +443,7 @@ prints '*has changed in the swarm meanwhile*' cat progress
 swarm service rm joined >/dev/null
 
 # A task that ends during the drain undoes the move.
-netctl migrate --drain "$((PATIENCE / 10))s" move loose 2>progress &
+netctl migrate --drain "$((PATIENCE / 10))s" move loose --ignore places 2>progress &
 eventually prints active service loose '{{index .Spec.Labels "netd.handover"}}'
 node=$(running loose '{{.Node}}')
 on "$node" kill "$(on "$node" ps -q -f name=loose)" >/dev/null
@@ -450,7 +452,7 @@ prints '*undoing the move*the swarm runs these services again*' cat progress
 rm progress
 
 # A change after an interrupted move is not lost, and a removed service has not moved.
-"$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m move loose 2>progress &
+"$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m move loose --ignore places 2>progress &
 eventually grep -q 'switching the ports' progress
 kill -INT $!
 wait $! && fail 'an interrupted move has succeeded'
@@ -458,12 +460,13 @@ prints '*interrupted*repeat this command*' cat progress
 swarm service scale -d loose=0 >/dev/null
 refuses 'loose has 0 replicas in the swarm' migrate back loose --force --ignore guest
 swarm service scale -d loose=1 >/dev/null
+refuses 'loose is half moved' docker service update -d --label-rm moved-from-swarm loose
 eventually update loose --label-add changed=yes
 refuses 'loose has changed in netd' migrate back loose --force
-migrate move loose >&2
+migrate move loose --ignore places >&2
 refuses 'loose has changed in netd' migrate back loose
 netctl service rm loose >/dev/null
-refuses 'only the swarm has loose' migrate move loose
+refuses 'only the swarm has loose' migrate move loose --ignore places
 
 start sick --mode global --health-cmd false --health-start-period 1h web:1
 eventually prints '?*' swarm service ps -q sick
@@ -506,6 +509,8 @@ refuses 'No such image' docker image inspect 127.0.0.1:1/same:1
 task=$(running same_app '{{.ID}}')
 sed 's/cap_drop: .*/privileged: true/' same.yml >other.yml
 refuses 'of same_app: by your edit*Nothing has changed' netctl stack deploy -c other.yml same
+docker stack deploy --resolve-image never -c same.yml same >&2
+refuses 'of same_app: by your edit*Nothing has changed' netctl stack deploy -c other.yml same
 netctl stack deploy -c same.yml same >&2
 prints "$task" running same_app '{{.ID}}'
 migrate back same >&2
@@ -514,7 +519,7 @@ prints 1 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraint
 # A move that fails is undone.
 netctl node update --label-add disk=slow n2 >/dev/null
 refuses 'placed by the label disk' migrate move db
-refuses 'undoing the move*the swarm runs these services again' migrate move db --ignore labels
+refuses 'undoing the move*the swarm runs these services again' migrate move db --ignore labels,unused
 prints '2 2' sorted in_swarm n2 db cat /data/file /data/unnamed/file
 eventually prints 1/1 swarm service ls -f name=same --format '{{.Replicas}}'
 migrate move same >&2

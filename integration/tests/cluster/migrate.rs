@@ -57,14 +57,28 @@ fn a_shop_moves_returns_and_moves_with_every_sale_although_netctl_is_killed() ->
     lab.dockerd("n1", &["volume", "create", "left"])?;
     std::fs::write(lab.file("swarm/n1/volumes/left/_data/file"), "1")?;
     interrupt(&lab, "finish --yes", "has left")?;
+    let stopped = ["create", "--name=wiki", "--network=none", "nginx:stable"];
+    lab.dockerd("n1", &stopped)?;
     ensure!(lab.migrate("finish --yes --force").is_err());
     let rest = lab.migrate("finish --yes --ignore socket")?;
-    ensure!(rest.contains("dockerd keeps its socket"), "{rest}");
+    ensure!(
+        rest.contains("keeps its socket for the stopped wiki"),
+        "{rest}"
+    );
     ensure!(lab.migrate("status")?.contains("has ended") && lab.migrate("back shop").is_err());
     ensure!(lab.dockerd("n1", &["node", "ls"]).is_err() && shop::apples(&lab)? == stock);
     super::run_in(&lab, "$netctl volume inspect spare | grep /srv/spare")?;
     let twin = "($netctl service create -d --name twin --mount src=left,dst=/data --image 127.0.0.1:1/web 2>&1 || true) | grep 'left has not moved'";
     super::run_in(&lab, twin)?;
+    super::run_in(
+        &lab,
+        "($netctl config rm $($netctl config ls -q) 2>&1 || true) | grep 'migrate forget'",
+    )?;
+    lab.migrate("forget")?;
+    super::run_in(
+        &lab,
+        "$netctl service create -d --name twin --mount src=left,dst=/data --image 127.0.0.1:1/web",
+    )?;
     let saved = command::run("tar", &["-tf", &lab.file("n1/swarm.tar").to_string_lossy()])?;
     ensure!(saved.contains("swarm/raft/wal-v3-encrypted/"), "{saved}");
     lab.down()

@@ -18,8 +18,8 @@ pub(crate) struct Migrate {
         default_value = "/var/run/docker.sock"
     )]
     docker_socket: String,
-    /// Accept the obstacle whose message offers this name; may be repeated
-    #[arg(long, global = true, value_name = "NAME")]
+    /// Accept the obstacle whose message offers this name; may be repeated; at a terminal, `move` and `back` ask
+    #[arg(long, global = true, value_name = "NAME,...", value_delimiter = ',')]
     ignore: Vec<String>,
     /// Services of a group in the order of their stops, clients before their servers; others stop first; may be repeated
     #[arg(long, global = true, value_name = "SERVICE,...", value_delimiter = ',')]
@@ -53,6 +53,8 @@ pub(crate) enum MigrateVerb {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Remove the journal after `back` or `finish`; netd then admits services with the names, ports and volumes of dockerd's
+    Forget,
 }
 
 #[derive(Debug, clap::Args)]

@@ -218,7 +218,7 @@ async fn prepare(
         }
     }
     let report = plan.check(client, before, console).await?;
-    dialect::check(&report, before, waiting.force, console)?;
+    dialect::check(client, &report, before, waiting.force, console).await?;
     if !waiting.detach && !report.failures.is_empty() {
         let reasons = report.failures.join("\n");
         return Err(Failure::Over(format!(

@@ -1,6 +1,6 @@
 //! `migrate`: the takeover of a swarm.
 
-use std::io::Write;
+use std::io::{self, IsTerminal as _, Write};
 
 use api::Client;
 use migrate::{GroupPlan, Migration, Phase, Plan, Remarks, ServicePlan};
@@ -16,7 +16,7 @@ pub(super) async fn execute(
     args: Migrate,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let migration = Migration {
+    let mut migration = Migration {
         netd: client.clone(),
         options: args.options(),
         report: |it| warn(&[it]),
@@ -31,8 +31,16 @@ pub(super) async fn execute(
         }
         MigrateVerb::Status(format) => object(&migration.plan().await?, &format, summary, out)?,
         MigrateVerb::Prepare => migration.prepare().await?,
-        MigrateVerb::Move(stacks) => attended(migration.move_stacks(&stacks.names)).await?,
-        MigrateVerb::Back(stacks) => attended(migration.back(&stacks.names)).await?,
+        MigrateVerb::Move(stacks) => {
+            attended(&mut migration, async |it| {
+                it.move_stacks(&stacks.names).await
+            })
+            .await?
+        }
+        MigrateVerb::Back(stacks) => {
+            attended(&mut migration, async |it| it.back(&stacks.names).await).await?
+        }
+        MigrateVerb::Forget => migration.forget().await?,
         MigrateVerb::Finish { yes }
             if yes || confirm("End the swarm, and with it the way back?") =>
         {
@@ -45,16 +53,47 @@ pub(super) async fn execute(
     Ok(())
 }
 
-/// Awaits a command whose interruption may leave a stack down.
-async fn attended<E>(work: impl Future<Output = Result<(), E>>) -> Result<(), Failure>
-where
-    Failure: From<E>,
-{
+/// Runs a command whose interruption may leave a stack down. At a terminal, it offers each obstacle that has a name.
+async fn attended(
+    migration: &mut Migration,
+    command: impl AsyncFn(&Migration) -> Result<(), migrate::Error>,
+) -> Result<(), Failure> {
     const ADVICE: &str = "interrupted, and a stack with data may be down: repeat this command, or see `netctl migrate status`";
+    let asking = async {
+        loop {
+            let Err(error) = command(migration).await else {
+                return Ok(());
+            };
+            let ignored = &mut migration.options.ignore;
+            let offers = error.offers().filter(|all| {
+                io::stdin().is_terminal()
+                    && all
+                        .iter()
+                        .all(|it| !ignored.iter().any(|name| name == it.1))
+            });
+            let Some(offers) = offers else {
+                return Err(Failure::from(error));
+            };
+            for (reason, name) in offers {
+                warn(&[reason.to_owned()]);
+                if !ask(format!("Accept that (--ignore {name})?")).await {
+                    return Err(Failure::Over("not accepted".to_owned()));
+                }
+                ignored.push(name.to_owned());
+            }
+        }
+    };
     tokio::select! {
-        ended = Box::pin(work) => Ok(ended?),
+        ended = Box::pin(asking) => ended,
         Ok(()) = tokio::signal::ctrl_c() => Err(Failure::Over(ADVICE.to_owned())),
     }
+}
+
+/// In a thread that the runtime does not wait for, so that Ctrl-C ends the question.
+async fn ask(question: String) -> bool {
+    let (sender, answer) = tokio::sync::oneshot::channel();
+    std::thread::spawn(move || sender.send(confirm(&question)));
+    answer.await.unwrap_or(false)
 }
 
 impl Shown for Plan {

@@ -227,13 +227,14 @@ pub enum CommandError {
         services: Vec<String>,
     },
     /// The config is the only way back to a swarm.
-    #[error(
-        "this config is the journal of a takeover: it can go after `netctl migrate finish` or `back`"
-    )]
+    #[error("this config is the journal of a takeover: see `netctl migrate forget`")]
     Journal,
+    /// A deploy has reached a service during its move.
+    #[error("service {0} is half moved: first run `netctl migrate move` or `back` for it")]
+    HalfMoved(String),
     /// The journal of a takeover has this name, port or volume in the swarm.
     #[error(
-        "{0} has not moved from dockerd: see `netctl migrate plan`, or `volume import --node`; if it is gone there, run `netctl migrate prepare`, or without a swarm remove the config netd-migrate.N; the label moved-from-swarm=no overrides this"
+        "{0} has not moved from dockerd: see `netctl migrate plan`, or `volume import --node`; if it is gone there, run `netctl migrate prepare`, or without a swarm `netctl migrate forget`; the label moved-from-swarm=no overrides this"
     )]
     InSwarm(String),
     /// A constraint has the ID that a node has had in the swarm.
@@ -346,6 +347,7 @@ impl CommandError {
             | Self::Log(_)
             | Self::DataUsed { .. }
             | Self::Journal
+            | Self::HalfMoved(_)
             | Self::InSwarm(_)
             | Self::SwarmNode(_)
             | Self::BadAlias { .. }

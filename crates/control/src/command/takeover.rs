@@ -1,7 +1,9 @@
 //! Guards of a takeover, by the labels of its journal. That is the newest config with [`JOURNAL_LABEL`].
 
 use model::Id;
-use model::spec::{Availability, JOURNAL_LABEL, MOVED_LABEL, Returned, ServiceSpec, SwarmClaim};
+use model::spec::{
+    Availability, IN_SWARM_LABEL, JOURNAL_LABEL, MOVED_LABEL, Returned, ServiceSpec, SwarmClaim,
+};
 
 use super::{CommandError, VolumeRefusal};
 use crate::draft::Draft;
@@ -13,6 +15,11 @@ use crate::volumes::usage::may_name;
 
 /// As [`check_swarm_claims`], with those in the journal. A volume that netd owns has been imported.
 pub(super) fn check_claims(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
+    // A deploy would take the ports of a half-moved service, and start it beside the swarm's.
+    let now = state.named::<Service>(spec.name.as_str());
+    if now.is_some_and(|it| it.spec.is_step_of_move()) && !spec.labels.contains_key(MOVED_LABEL) {
+        return Err(CommandError::HalfMoved(spec.name.to_string()));
+    }
     if !may_add_claims(state, spec) {
         return Ok(());
     }
@@ -115,17 +122,23 @@ pub fn forget_returned(draft: &mut Draft, returned: Returned) {
         }
     }
     if let Some(mut journal) = draft.takeover_journal().cloned() {
+        let mut claims = draft.swarm_claims();
+        claims.extend(returned.services.into_iter().map(SwarmClaim::Service));
+        claims.extend(returned.volumes.into_iter().map(SwarmClaim::Volume));
+        let claims = Vec::from_iter(claims.iter().map(ToString::to_string));
+        let labels = &mut journal.spec.labels;
+        labels.insert(IN_SWARM_LABEL.to_owned(), claims.join(","));
         journal.spec.data = returned.journal;
         draft.put(journal);
     }
 }
 
-/// Refuses the removal of a journal that a stack needs for its return.
+/// Refuses the removal of a journal that a stack needs for its return, or that keeps twins out.
 pub(super) fn check_removal(state: &State, config: Id) -> Result<(), CommandError> {
-    if state
-        .takeover_journal()
-        .is_some_and(|it| it.id == config && it.spec.labels[JOURNAL_LABEL] == "true")
-    {
+    let journal = state.takeover_journal().filter(|it| it.id == config);
+    if journal.is_some_and(|it| {
+        it.spec.labels[JOURNAL_LABEL] == "true" || !state.swarm_claims().is_empty()
+    }) {
         return Err(CommandError::Journal);
     }
     Ok(())

@@ -175,6 +175,7 @@ impl Migration {
                 );
             }
         }
+        self.check_scripts(survey, group, remarks).await?;
         let backups = self.netd.backup_status().await?;
         let covered = backups.items.iter().filter(|item| {
             backups.spec.is_some()

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::{fs, io, iter};
 
+use model::FIRST_EPHEMERAL;
 use model::spec::{clean_path, holds_data};
 use serde_json::Value;
 
@@ -64,7 +65,8 @@ pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
                 .flatten()
                 .filter(|it| all.iter().all(|own| own.port() != it.0.port()));
             let unconnected = sockets(&process, "udp", CLOSE).into_iter();
-            let unconnected = unconnected.filter(|it| !it.0.ip().is_loopback());
+            let unconnected =
+                unconnected.filter(|it| !it.0.ip().is_loopback() && it.0.port() < FIRST_EPHEMERAL);
             Listener {
                 udp_ports: unconnected.map(|it| it.0.port()).collect(),
                 has_socket_file: read(process.join("net/unix")).contains(" /"),

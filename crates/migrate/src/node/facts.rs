@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::Path;
 
+use api::Client;
 use api::cluster::NetworkSpec;
 use ipnetwork::IpNetwork;
 use serde_json::{Value, json};
@@ -43,7 +44,7 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
     let Some(info) = info(node).await? else {
         return Ok(None);
     };
-    let mut volumes = volumes(node).await?;
+    let mut volumes = volumes(&node.dockerd).await?;
     let theirs = Path::new(text(&info["DockerRootDir"])).join("volumes");
     let host = node.netd.host().await?;
     let (volumes, free_bytes, separate_free_bytes) =
@@ -131,7 +132,7 @@ pub(super) async fn holdings(node: &Daemons<'_>) -> Result<Option<Holdings>> {
     } else {
         Vec::new()
     };
-    let mut volumes = volumes(node).await?;
+    let mut volumes = volumes(&node.dockerd).await?;
     let volumes = blocking(text(&info["DockerRootDir"]).into(), move |_| {
         for it in volumes
             .iter_mut()
@@ -148,8 +149,8 @@ pub(super) async fn holdings(node: &Daemons<'_>) -> Result<Option<Holdings>> {
     }))
 }
 
-async fn volumes(node: &Daemons<'_>) -> Result<Vec<Volume>> {
-    let answer: Value = Call::get("/volumes").to(&node.dockerd).await?;
+pub(crate) async fn volumes(dockerd: &Client) -> Result<Vec<Volume>> {
+    let answer: Value = Call::get("/volumes").to(dockerd).await?;
     Ok(serde_json::from_value(items(&answer["Volumes"]).into())?)
 }
 
@@ -213,6 +214,11 @@ fn defaults(
     let stated = DEFAULTS.map(|it| (it, !empty.contains(&settings[it])));
     let shown = [
         ("log-driver", has_other_logs),
+        // They name the server of such a driver, and netd does not show its own.
+        (
+            "log-opts",
+            !["json-file", "local"].contains(&their_driver) && settings["log-opts"].is_object(),
+        ),
         ("default-runtime", has_other_runtime),
     ];
     let all = stated.into_iter().chain(shown);

@@ -70,21 +70,36 @@ impl Migration {
         for reason in split_watchers(&survey.services, leaves) {
             remarks.object(&self.options, "sockets", reason);
         }
+        for (machine, watcher) in survey.containers().filter(|it| is_due && it.1.is_watcher()) {
+            remarks.object(&self.options, "sockets", format!("{}: container {} has Docker's socket, and would no longer see the moved services: make it a service, if it routes, starts or logs them", machine.node.name, watcher.name()));
+        }
         remarks.notes.extend(groups.iter().flat_map(differences));
         for (_, machine) in survey.members() {
             examine(machine, groups, &self.options, &mut remarks);
-            let node = &machine.node;
-            let waiting = groups.iter().filter(|it| it.phase == Phase::Swarm);
-            if waiting
-                .flat_map(Group::volumes)
-                .any(|it| it.node == node.name)
-            {
-                for script in self.on::<Vec<String>>(node, Step::Scripts).await? {
-                    remarks.object(&self.options, "scripts", format!("{}: {script} names the directory of dockerd's volumes, and a backup of that would succeed without the moved ones: add netd's, or see `netctl backup`", node.name));
-                }
-            }
         }
         Ok(remarks)
+    }
+
+    /// The host's backups of a group with data.
+    pub(crate) async fn check_scripts(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        for node in BTreeSet::from_iter(group.volumes().into_iter().map(|it| &it.node)) {
+            let Ok(machine) = survey.machine(node) else {
+                continue;
+            };
+            let step = Step::Scripts {
+                services: group.services.keys().cloned().collect(),
+                is_return: group.phase != Phase::Swarm,
+            };
+            for script in self.on::<Vec<String>>(&machine.node, step).await? {
+                remarks.object(&self.options, "scripts", format!("{node}: {script} looks for volumes or tasks in the daemon that they leave, and a backup would succeed without their data: let it look in both"));
+            }
+        }
+        Ok(())
     }
 
     /// Whether the requests to published ports would pass between nodes in clear text only in netd.
@@ -121,6 +136,16 @@ impl Migration {
                     &self.options,
                     &it.name,
                     format!("{node}: {}: {}", it.message, it.advice),
+                );
+            }
+            let lifted = findings
+                .iter()
+                .filter(|it| it.verdict == Verdict::Warn && it.message.contains("IPsec policies"));
+            for it in lifted {
+                remarks.object(
+                    &self.options,
+                    "ipsec",
+                    format!("{node}: {}: in netd {}", it.about, it.message),
                 );
             }
             if findings.iter().any(|it| it.name == "masquerade") {
@@ -222,6 +247,10 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
     }
     if !facts.chains.is_empty() && waiting().next().is_some() {
         remarks.object(options, "chains", format!("{node}: the firewall refuses or translates packets in {}, and no rule holds for netd's published ports, nor one about dockerd's bridges or subnets for the outbound traffic of its tasks: see the labels netd.ports.from and netd.allow.to", list(&facts.chains)));
+    }
+    let is_api = |it: &(u64, String)| [2375, 2376].contains(&it.0) && it.1 == "tcp";
+    if facts.servers.iter().any(is_api) && waiting().next().is_some() {
+        remarks.object(options, "hosts", format!("{node}: clients of dockerd's TCP port would no longer see the moved services, and `finish` ends it: point them at netd's `docker_address`"));
     }
     if !facts.settings.is_empty() {
         remarks.notes.insert(format!(

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod contents;
+mod overlap;
 mod places;
 mod templates;
 
@@ -55,6 +56,7 @@ pub(super) fn examine(
     survey: &Survey,
     around: &Surroundings,
     options: &Options,
+    stops_first: bool,
 ) -> Remarks {
     let found = locate(service, survey);
     let mut check = Check {
@@ -71,7 +73,11 @@ pub(super) fn examine(
     for path in found.left {
         check.remarks.object(options, "replicas", format!("its replicas have files in unnamed volumes at {path}, which end with their tasks: save those that you need"));
     }
+    for reason in found.unused {
+        check.remarks.object(options, "unused", reason);
+    }
     check.tasks();
+    check.overlap(stops_first);
     check.placement();
     check.nodes();
     check.idle_data();
@@ -233,7 +239,7 @@ impl Check<'_> {
             && (survey.is_on_host(self.service)
                 || spec::host_ports(&self.service.spec).next().is_some())
         {
-            self.note(format!("its ports answer only on {}, and its first deploy in netd may replace its tasks on other nodes: give it a constraint if clients need these", list(&self.member.nodes)));
+            self.wandering_ports();
         }
     }
 

@@ -24,7 +24,9 @@ const DEFAULTS: [(&str, u64); 5] = [
 pub(crate) fn origin(spec: &Value) -> u64 {
     let mut spec = spec.clone();
     rejoin_stack(&mut spec);
-    spec["Mode"] = json!(BTreeSet::from_iter(constraints(&spec)));
+    // A forced update brings a new image with the same name.
+    let forced = spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
+    spec["Mode"] = json!((BTreeSet::from_iter(constraints(&spec)), forced));
     spec["TaskTemplate"]["Placement"] = Value::Null;
     fingerprint(&spec)
 }

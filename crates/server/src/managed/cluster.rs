@@ -117,13 +117,13 @@ pub(super) async fn restore_with(
     let before = state_file::read(&wanted.data.0);
     let before = before.map_err(|error| Refusal::Unusable(error.to_string()))?;
     let (used_addresses, mut warnings) = super::address::restore::in_use(&before.state).await;
-    let (returned, warning) = match before.state.takeover_journal() {
+    let (returned, more) = match before.state.takeover_journal() {
         Some(journal) => migrate::returned(&journal.spec.data)
             .await
             .map_err(|error| Refusal::Unusable(error.to_string()))?,
-        None => (None, None),
+        None => (None, Vec::new()),
     };
-    warnings.extend(warning);
+    warnings.extend(more);
     let restoring = cluster::RestoreRequest {
         source,
         address: place(&wanted.place)?,

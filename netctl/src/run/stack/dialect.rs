@@ -1,7 +1,7 @@
 //! Services that Docker's client has deployed. `docker stack deploy` reads the same files by other rules than Compose and netctl: it
 //! ignores `.env` and keys such as `privileged`, and keeps the quotes of env files.
 
-use api::{FieldChange, MOVED_LABEL, StackObject, StackReport};
+use api::{Client, DataKind, FieldChange, MOVED_LABEL, NodeApi as _, StackObject, StackReport};
 use serde_json::Value;
 
 use super::console::Console;
@@ -37,8 +37,9 @@ fn is_doubtful(FieldChange { path, old, new }: &FieldChange) -> bool {
     is_under(&["Task.", "Ports", "Mode", "Labels"]) && !is_under(&ALIKE) && !is_respelt
 }
 
-/// Warns of changes that the files may not mean. Refuses them for a service that has just come from a swarm, unless `is_forced`.
-pub(super) fn check(
+/// Warns of changes that the files may not mean. Refuses them for a service that has come from a swarm, unless `is_forced`.
+pub(super) async fn check(
+    client: &Client,
     report: &StackReport,
     before: &Snapshot,
     is_forced: bool,
@@ -64,12 +65,11 @@ pub(super) fn check(
             paths.join(", "),
             change.name
         );
-        if deployed
-            .labels
-            .get(MOVED_LABEL)
-            .is_some_and(|it| it != "no")
-            && !is_forced
-        {
+        let has_moved = match deployed.labels.get(MOVED_LABEL) {
+            Some(value) => value != "no",
+            None => has_journal(client).await,
+        };
+        if has_moved && !is_forced {
             refusals.push(text);
         } else {
             console.warn(text);
@@ -82,6 +82,14 @@ pub(super) fn check(
         "{}\nNothing has changed. Compare by `netctl stack diff`, and use --force if that is meant, or go on with `docker stack deploy`.",
         refusals.join("\n")
     )))
+}
+
+/// A deploy by Docker's client removes the label of a move. A token need not allow this request.
+async fn has_journal(client: &Client) -> bool {
+    let configs = client.list_data(DataKind::Config).await.unwrap_or_default();
+    configs
+        .iter()
+        .any(|it| it.name.starts_with(migrate::JOURNAL_PREFIX))
 }
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ impl Check<'_> {
         self.gateways(&peers);
         if !is_on_host {
             self.hidden_servers(peers);
+            self.servers_of_nodes();
         }
         for other in &survey.services {
             let vips = items(&other.endpoint["VirtualIPs"]).iter();
@@ -69,6 +70,23 @@ impl Check<'_> {
             || bridges.any(|it| peers.contains(it))
         {
             self.remarks.object(self.options, "gateway", "in netd host-gateway is the node's own address, and the addresses of dockerd's bridges end with it: let the host's servers listen on the node's".to_owned());
+        }
+    }
+
+    /// A node's own server sees the address of a local task, and may admit only those of dockerd.
+    fn servers_of_nodes(&mut self) {
+        let survey = self.survey;
+        let published = survey.containers().flat_map(|it| items(&it.1.ports));
+        let published = published.map(|it| &it["PublicPort"]);
+        let services = survey.services.iter().chain(&survey.own);
+        let meshed = services.flat_map(|it| items(&it.endpoint["Ports"]));
+        let published = Vec::from_iter(published.chain(meshed.map(|it| &it["PublishedPort"])));
+        let peers =
+            Listener::of(&self.around.listeners, self.service.name()).flat_map(|it| &it.peers);
+        for peer in peers.filter(|it| survey.is_node(it.ip())) {
+            if published.iter().all(|it| **it != peer.port()) {
+                self.remarks.object(self.options, "sources", format!("it uses {peer}, a server of a node, which may refuse it at its new address in 172.30.0.0/16: admit that range there"));
+            }
         }
     }
 

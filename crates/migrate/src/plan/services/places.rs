@@ -45,6 +45,17 @@ impl<'a> Check<'a> {
         }
     }
 
+    pub(super) fn wandering_ports(&mut self) {
+        let nodes = &self.member.nodes;
+        if nodes.len() < self.allowed().count() {
+            let reason = format!(
+                "its ports answer only on {}, and its first deploy in netd may replace its tasks on other nodes: give it a constraint if clients need these",
+                list(nodes)
+            );
+            self.remarks.object(self.options, "places", reason);
+        }
+    }
+
     /// Without files in local volumes, the swarm may replace a task on another node without a loss: a bind may be on a file server.
     pub(super) fn failover(&mut self) {
         let member = &self.member;
