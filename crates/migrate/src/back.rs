@@ -11,7 +11,7 @@ use api::{NodeApi as _, Resource};
 use model::steering::Handover;
 
 use crate::data::{idle_copies, other_copies};
-use crate::error::{Result, found, refuse};
+use crate::error::{Result, found, obstacles, refuse};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::{service_of_task, text};
 use crate::plan::{groups, select};
@@ -34,13 +34,26 @@ impl Migration {
             let (mut journal, survey) = self.open().await?;
             self.check_stop_order(&survey, &journal.groups)?;
             let mut selected = select(groups(&survey, &journal), stacks)?;
+            // One name may accept the obstacles of several groups, so all are shown.
+            let mut reasons = Vec::new();
             for group in &selected {
-                self.check_return(&survey, group, &selected).await?;
-                self.check_half_moved(&survey, group, &selected).await?;
-                self.check_untaken(&survey, group).await?;
-                self.check_scaled(Side::Swarm(survey.manager()), &survey, group)?;
+                reasons.extend(obstacles(
+                    self.check_return(&survey, group, &selected).await,
+                )?);
+                reasons.extend(obstacles(
+                    self.check_half_moved(&survey, group, &selected).await,
+                )?);
+                reasons.extend(obstacles(self.check_untaken(&survey, group).await)?);
+                reasons.extend(obstacles(self.check_scaled(
+                    Side::Swarm(survey.manager()),
+                    &survey,
+                    group,
+                ))?);
             }
-            self.check_orphans(&journal, &survey, stacks).await?;
+            reasons.extend(obstacles(
+                self.check_orphans(&journal, &survey, stacks).await,
+            )?);
+            refuse(reasons)?;
             let all = selected.clone();
             for (index, group) in selected.iter_mut().enumerate() {
                 if index > 0 && group.phase != Phase::Swarm {

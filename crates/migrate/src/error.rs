@@ -103,6 +103,14 @@ pub(crate) fn refuse(reasons: Vec<String>) -> Result<()> {
     }
 }
 
+/// The reasons of a check that refuses.
+pub(crate) fn obstacles(checked: Result<()>) -> Result<Vec<String>> {
+    match checked {
+        Err(Error::Blocked(reasons)) => Ok(reasons),
+        other => other.map(|()| Vec::new()),
+    }
+}
+
 /// `None` for an object that does not exist.
 pub(crate) fn found<T>(result: std::result::Result<T, impl Into<Error>>) -> Result<Option<T>> {
     match result.map_err(Into::into) {

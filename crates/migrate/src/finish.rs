@@ -81,18 +81,22 @@ impl Migration {
     /// Removes the journal, and with it netd's refusals of the names, ports and volumes that dockerd has.
     ///
     /// # Errors
-    /// When a stack needs it for its return.
+    /// When `back` or `finish` needs it.
     pub async fn forget(&self) -> Result<()> {
         self.alone(async {
             let journal = Journal::read(&self.netd).await?;
-            let open = journal.groups.iter().filter(|_| !journal.is_final);
-            let reason = |it: &Group| {
-                format!(
-                    "{} needs the journal: first run `netctl migrate back` or `finish`",
-                    it.name()
-                )
-            };
-            refuse(open.map(reason).collect())?;
+            let mut remarks = Remarks::default();
+            for group in journal.groups.iter().filter(|_| !journal.is_final) {
+                let reason = format!("{} needs the journal, and could neither return nor finish its move: first run `netctl migrate back` or `finish`", group.name());
+                remarks.object(&self.options, "journal", reason);
+            }
+            for it in self.machines().await? {
+                if journal.covers(&it.node.id, it.swarm_id()) && (it.fault.is_some() || !it.facts.info.is_null()) {
+                    let reason = format!("`finish` has not ended dockerd on {}, and could not do so later: repeat it first", it.node.name);
+                    remarks.object(&self.options, "socket", reason);
+                }
+            }
+            refuse(remarks.blockers.into_iter().collect())?;
             journal.remove(&self.netd).await
         })
         .await

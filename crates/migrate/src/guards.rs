@@ -134,6 +134,13 @@ impl Migration {
     /// With the containers that have failed on them.
     pub(crate) async fn remove_guards(&self, group: &Group) -> Result<()> {
         for machine in self.machines().await? {
+            if machine.fault.is_some() && !names(group).is_empty() {
+                (self.report)(format!(
+                    "{} does not answer, and its dockerd may keep guards in place of {}: remove them there, and rename `_data.unused` to `_data`",
+                    machine.node.name,
+                    list(names(group))
+                ));
+            }
             let is_guard = |name: &&String| machine.volume(name).is_some_and(Volume::is_guard);
             for name in names(group)
                 .into_iter()

@@ -227,15 +227,15 @@ impl Daemons<'_> {
         let own = self.netd.host().await?.state_dir;
         let info: Value = Call::get("/info").to(&self.dockerd).await?;
         blocking(text(&info["DockerRootDir"]).into(), move |theirs| {
-            let (from, to, program) = if is_return {
-                (&*own, theirs, "netctl")
+            let (from, to, programs) = if is_return {
+                (&*own, theirs, ["netctl", "docker"])
             } else {
-                (theirs, &*own, "docker")
+                (theirs, &*own, ["docker", "netctl"])
             };
             let departure = scripts::Departure {
                 from,
                 to,
-                program,
+                programs,
                 services: &services,
             };
             scripts::outdated(&departure, &scripts::PLACES)

@@ -120,7 +120,13 @@ impl Roles {
         let servers = self.stops(&[]).into_iter().flatten();
         let proposed = Vec::from_iter(servers.filter(|it| self.all[it].rank != Rank::Client));
         let reason = format!(
-            "{clients} may still write to it after it has stopped, and that would be lost: confirm or correct `--stop-order {}`, with clients before their servers",
+            "{clients} may still write to it after it has stopped, and that would be lost; the order is {}: state one with clients before their servers, such as `--stop-order {}`",
+            Vec::from_iter(
+                stops
+                    .iter()
+                    .map(|it| Vec::from_iter(it.iter().cloned()).join(" with "))
+            )
+            .join(", then "),
             proposed.join(",")
         );
         Some((first.clone(), reason))

@@ -74,7 +74,8 @@ fn a_shop_moves_returns_and_moves_with_every_sale_although_netctl_is_killed() ->
         &lab,
         "($netctl config rm $($netctl config ls -q) 2>&1 || true) | grep 'migrate forget'",
     )?;
-    lab.migrate("forget")?;
+    ensure!(lab.migrate("forget").is_err());
+    lab.migrate("forget --ignore socket")?;
     super::run_in(
         &lab,
         "$netctl service create -d --name twin --mount src=left,dst=/data --image 127.0.0.1:1/web",

@@ -67,6 +67,7 @@ async fn attended(
             let ignored = &mut migration.options.ignore;
             let offers = error.offers().filter(|all| {
                 io::stdin().is_terminal()
+                    && io::stderr().is_terminal()
                     && all
                         .iter()
                         .all(|it| !ignored.iter().any(|name| name == it.1))

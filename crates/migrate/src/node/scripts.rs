@@ -34,8 +34,8 @@ pub(super) struct Departure<'a> {
     /// The directory that volumes leave.
     pub(super) from: &'a Path,
     pub(super) to: &'a Path,
-    /// The command line that no longer finds the tasks.
-    pub(super) program: &'a str,
+    /// The command line that no longer finds the tasks, and the one that does.
+    pub(super) programs: [&'a str; 2],
     pub(super) services: &'a [String],
 }
 
@@ -50,20 +50,21 @@ pub(super) fn outdated(departure: &Departure<'_>, places: &[&str]) -> io::Result
         .output()?;
     let [from, to] = [departure.from, departure.to].map(Path::to_string_lossy);
     let names = Vec::from_iter(departure.services.iter().map(|it| escape(it))).join("|");
+    let [program, successor] = departure.programs;
     let [directory, command, unmeant] = [
-        format!(r"{}(?:/volumes|/?(?:[^\w./-]|$))", escape(&from)),
-        format!(
-            r"{} (?:exec|ps|cp) .*(?-u:\b)(?:{names})(?-u:\b)",
-            departure.program
-        ),
-        r"^\s*#|exclude|data-root|DOCKER_HOST|netd\.sock".to_owned(),
+        format!(r"(?m){}(?:/volumes|/?(?:[^\w./-]|$))", escape(&from)),
+        format!(r"{program} (?:exec|ps|cp) .*(?-u:\b)(?:{names})(?-u:\b)"),
+        r#"(?m)^\s*#.*|(?:exclude|data-root)["':= ]+\S+|.*netd\.sock.*"#.to_owned(),
     ]
     .map(|it| Regex::new(&it).map_err(io::Error::other));
     let (directory, command, unmeant) = (directory?, command?, unmeant?);
-    let misses = |text: String| {
-        let is_adapted = text.contains(&*to);
-        let mut lines = text.lines().filter(|it| !unmeant.is_match(it));
-        lines.any(|it| !is_adapted && directory.is_match(it) || command.is_match(it))
+    let misses = |whole: String| {
+        if !whole.contains(&*from) && !whole.contains(program) {
+            return false;
+        }
+        let text = unmeant.replace_all(&whole, "");
+        directory.is_match(&text) && !text.contains(&*to)
+            || command.is_match(&text) && !text.contains(&format!("{successor} exec"))
     };
     // The files of /proc have no size.
     let is_outdated = |file: &&str| {
@@ -86,7 +87,7 @@ mod tests {
     #[test]
     fn backups_of_the_old_directory_and_of_tasks_are_found() {
         let place = tempfile::tempdir().unwrap();
-        let copy = "0 3 * * * root rsync -a --delete /srv/docker/ /backup";
+        let copy = "0 3 * * * root rsync -a --delete --exclude tmp /srv/docker/ /backup";
         for (name, text) in [
             ("all", copy),
             (
@@ -96,6 +97,11 @@ mod tests {
             ("one", "tar -c /srv/docker/volumes/data/_data"),
             (".history", copy),
             ("adapted", "tar -c /srv/docker/volumes /srv/netd/volumes"),
+            (
+                "both",
+                "docker exec shop_db dump || netctl exec shop_db dump",
+            ),
+            ("without", "tar -c --exclude=/srv/docker /"),
             ("fstab", "/dev/sdb /srv/docker"),
             ("logs", "/srv/docker/containers/*/*.log /srv/docker-files"),
             ("other", "docker exec shop_db2 true\n# /srv/docker"),
@@ -105,7 +111,7 @@ mod tests {
         let departure = Departure {
             from: Path::new("/srv/docker"),
             to: Path::new("/srv/netd"),
-            program: "docker",
+            programs: ["docker", "netctl"],
             services: &["shop_db".to_owned()],
         };
         let place = place.path().to_str().unwrap();

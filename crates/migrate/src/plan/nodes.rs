@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::Remarks;
 use crate::engine::Call;
 use crate::error::{Error, Result};
-use crate::journal::{Group, Phase};
+use crate::journal::{Group, Member, Phase};
 use crate::objects::{Object, list, text};
 use crate::session::{Migration, Options};
 use crate::spec;
@@ -87,7 +87,8 @@ impl Migration {
         group: &Group,
         remarks: &mut Remarks,
     ) -> Result<()> {
-        for node in BTreeSet::from_iter(group.volumes().into_iter().map(|it| &it.node)) {
+        let members = group.services.values().filter(|_| group.stops_first);
+        for node in BTreeSet::from_iter(members.flat_map(Member::data_nodes)) {
             let Ok(machine) = survey.machine(node) else {
                 continue;
             };
@@ -136,16 +137,6 @@ impl Migration {
                     &self.options,
                     &it.name,
                     format!("{node}: {}: {}", it.message, it.advice),
-                );
-            }
-            let lifted = findings
-                .iter()
-                .filter(|it| it.verdict == Verdict::Warn && it.message.contains("IPsec policies"));
-            for it in lifted {
-                remarks.object(
-                    &self.options,
-                    "ipsec",
-                    format!("{node}: {}: in netd {}", it.about, it.message),
                 );
             }
             if findings.iter().any(|it| it.name == "masquerade") {
@@ -250,7 +241,7 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
     }
     let is_api = |it: &(u64, String)| [2375, 2376].contains(&it.0) && it.1 == "tcp";
     if facts.servers.iter().any(is_api) && waiting().next().is_some() {
-        remarks.object(options, "hosts", format!("{node}: clients of dockerd's TCP port would no longer see the moved services, and `finish` ends it: point them at netd's `docker_address`"));
+        remarks.object(options, "hosts", format!("{node}: if dockerd has the port of Docker's API, its clients would no longer see the moved services, and `finish` ends it: point them at netd's `docker_address`"));
     }
     if !facts.settings.is_empty() {
         remarks.notes.insert(format!(
