@@ -202,7 +202,9 @@ impl Migration {
     pub(crate) async fn machines(&self) -> Result<Vec<Machine>> {
         let ask = async |node: Node| {
             let facts = if node.state == "down" {
-                Err(Error::blocked("it is down"))
+                Err(Error::blocked(
+                    "it is down: start it, or use `netctl node rm`",
+                ))
             } else {
                 self.on::<Option<Facts>>(&node, Step::Facts).await
             };

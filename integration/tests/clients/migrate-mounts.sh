@@ -115,7 +115,7 @@ start writer "${common[@]}" --mount src=writer,dst=/data web:1 \
     sh -c 'trap "echo last | nc -w 5 $0 $1; exit 0" TERM; httpd -p 80; while :; do nc -w 1 $0 $1 </dev/null; sleep 2; done & wait' "$NODE" 5432
 eventually in_swarm store ls /data/rows
 eventually in_swarm writer sh -c 'netstat -tn | grep ":5432 *TIME_WAIT" && netstat -ltn | grep :80'
-eventually migrate move store writer
+eventually migrate move store writer --ignore order
 prints last inside store cat /data/rows
 netctl cluster backup state >&2
 echo password | netctl secret create password - >/dev/null
@@ -133,7 +133,7 @@ start ledger "${common[@]}" -p mode=host,target=5432,published=5433 --mount src=
     sh -c 'trap "exit 0" TERM; touch /data/rows; nc -ll -p 5432 -e sh -c "head -1 >>/data/rows" & wait'
 start idle "${common[@]}" --secret server --mount src=idle,dst=/data web:1 \
     sh -c 'trap "echo last | nc -w 5 \$(cat /run/secrets/server); exit 0" TERM; httpd -p 80; sleep 999 & wait'
-for name in ledger idle; do eventually in_swarm $name sh -c 'netstat -ltn | grep 0.0.0.0:[58]'; done
+for name in ledger idle; do eventually in_swarm $name sh -c 'netstat -ltn | grep -E ":(5432|80) "'; done
 eventually refuses 'ledger: idle may still write to it*--stop-order ledger,idle' migrate move ledger idle
 refuses 'the swarm has no service legder' migrate move ledger idle --stop-order idle,legder
 eventually migrate move ledger idle --stop-order idle,ledger
@@ -156,6 +156,7 @@ netctl cluster leave --force >&2
 prints '*store, writer is left out*' sh -c '"$@" 2>&1' - "$PROGRAMS/netctl" --socket n1.sock cluster restore state --advertise-addr "$NODE" --listen-addr 0.0.0.0:2378
 prints 'many nested pulled worker' sorted docker service ls --format '{{.Name}}'
 refuses 'service store has not moved' create store web:1
-eventually migrate move store writer --ignore ingress
+docker node rm --force "$(docker node ls --format '{{.ID}} {{.Status}}' | awk '/Down/ {print $1}')" >&2
+eventually migrate move store writer --ignore ingress,order
 prints 'last last last' sorted inside store cat /data/rows
 refuses 'needs the journal' migrate forget
