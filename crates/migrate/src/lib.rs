@@ -34,7 +34,6 @@ mod prepare;
 #[cfg(target_os = "linux")]
 mod restore;
 mod room;
-mod servers;
 mod session;
 mod spec;
 mod spellings;

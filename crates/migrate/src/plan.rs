@@ -2,6 +2,7 @@
 
 mod networks;
 mod nodes;
+mod servers;
 mod services;
 
 use std::collections::BTreeSet;
@@ -19,7 +20,6 @@ use crate::error::{Error, OFFER, Result, refuse};
 use crate::guards::{gaps, late_files};
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::{Object, items, list, text};
-use crate::servers::roles;
 use crate::session::{Migration, Options};
 use crate::spec;
 use crate::step::Step;
@@ -371,7 +371,7 @@ impl Migration {
         for group in groups {
             let mut doubt = None;
             if group.phase == Phase::Swarm {
-                let roles = roles(survey, &around.listeners, group);
+                let roles = servers::roles(survey, &around.listeners, group);
                 group.stops = roles.stops(&self.options.stop_order);
                 doubt = roles
                     .doubt(&self.options.stop_order)

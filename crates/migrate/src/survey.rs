@@ -176,6 +176,17 @@ impl Survey {
         })
     }
 
+    /// The VIPs of a service, and the addresses of its tasks.
+    pub(crate) fn addresses(&self, service: &Object) -> BTreeSet<IpAddr> {
+        let vips = items(&service.endpoint["VirtualIPs"]).iter();
+        let tasks = self.tasks(&service.id);
+        let networks = tasks.filter_map(|it| it.1.network_settings["Networks"].as_object());
+        let own = networks.flatten().map(|it| &it.1["IPAddress"]);
+        let all = vips.map(|it| &it["Addr"]).chain(own);
+        all.filter_map(|it| text(it).split('/').next()?.parse().ok())
+            .collect()
+    }
+
     pub(crate) fn is_on_host(&self, service: &Object) -> bool {
         self.networks_of(service).any(|it| it["Name"] == "host")
     }

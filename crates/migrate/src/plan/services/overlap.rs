@@ -1,7 +1,6 @@
 //! Services that rely on the way of their updates: a move runs old and new tasks side by side, or none at all.
 
 use super::Check;
-use crate::servers::addresses;
 use crate::step::Listener;
 
 impl Check<'_> {
@@ -17,7 +16,7 @@ impl Check<'_> {
                     .object(self.options, "twice", reason.to_owned());
             }
         } else if running > 1 {
-            let own = addresses(service, self.survey);
+            let own = self.survey.addresses(service);
             if sockets.any(|it| it.peers.iter().any(|it| own.contains(&it.ip()))) {
                 let reason = "its tasks are connected to each other, and all end at once: state in their memory is lost, and a cluster may need a new bootstrap";
                 self.remarks

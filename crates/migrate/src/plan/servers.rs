@@ -1,21 +1,20 @@
 //! Finds out which services of a group are clients of which others.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use regex::Regex;
 
+use super::services::stated_texts;
 use crate::data::{binds, has_writable_bind};
 use crate::journal::Group;
 use crate::objects::{Object, items, text};
 use crate::order::{Rank, Role, Roles};
-use crate::plan::stated_texts;
 use crate::step::Listener;
 use crate::survey::{Survey, attachments};
 
 /// `sockets` are those of the swarm's tasks.
-pub(crate) fn roles(survey: &Survey, sockets: &[Listener], group: &Group) -> Roles {
+pub(super) fn roles(survey: &Survey, sockets: &[Listener], group: &Group) -> Roles {
     let signs = Signs {
         survey,
         sockets,
@@ -92,7 +91,7 @@ impl Signs<'_> {
             let mut all = items(&service.endpoint["Ports"]).iter();
             all.any(|it| it["PublishedPort"] == port)
         };
-        let addresses = addresses(server, survey);
+        let addresses = survey.addresses(server);
         let mut peers = Listener::of(self.sockets, client.name()).flat_map(|it| &it.peers);
         peers.any(|peer| {
             let (address, port) = (peer.ip(), peer.port());
@@ -118,17 +117,6 @@ impl Signs<'_> {
         };
         hosts.iter().any(is_name) && self.has_ports(server)
     }
-}
-
-/// The VIPs of a service, and the addresses of its tasks.
-pub(crate) fn addresses(service: &Object, survey: &Survey) -> BTreeSet<IpAddr> {
-    let vips = items(&service.endpoint["VirtualIPs"]).iter();
-    let tasks = survey.tasks(&service.id);
-    let networks = tasks.filter_map(|it| it.1.network_settings["Networks"].as_object());
-    let own = networks.flatten().map(|it| &it.1["IPAddress"]);
-    let all = vips.map(|it| &it["Addr"]).chain(own);
-    all.filter_map(|it| text(it).split('/').next()?.parse().ok())
-        .collect()
 }
 
 /// The words that stand where hosts do. A database or a user often has the name of its client.
