@@ -89,9 +89,9 @@ impl Migration {
                         self.remove_with(node, name, &users).await?;
                         self.create_guard(node, name).await?;
                     }
-                    Some(_)
-                        if has_moved
-                            || users.iter().any(|it| it.service().is_none() && it.runs()) => {}
+                    // A stopped container has it, or it keeps the original of a copy.
+                    Some(_) if has_moved => self.on(node, Step::Block(name.clone())).await?,
+                    Some(_) if users.iter().any(|it| it.service().is_none() && it.runs()) => {}
                     Some(_) => self.on(node, Step::Hide(name.clone())).await?,
                 }
             }

@@ -107,6 +107,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         Step::Listeners => json!(containers::listeners(&node).await?),
         Step::KeepLogs(all) => json!(containers::keep_logs(&node, all).await?),
         Step::Hide(name) => json!(node.rename_unused(&name, files::hide).await?),
+        Step::Block(name) => json!(node.rename_unused(&name, files::block).await?),
         Step::Reveal(name) => json!(node.rename_unused(&name, files::reveal).await?),
         Step::Outdate(name) => json!(node.rename_unused(&name, files::outdate).await?),
         Step::Seal(name) => json!(node.seal(&name).await?),

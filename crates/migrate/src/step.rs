@@ -80,7 +80,9 @@ pub(crate) enum Step {
     KeepLogs(Vec<Container>),
     /// Renames the files of an unused volume of dockerd, so that no task can mount it.
     Hide(String),
-    /// Undoes that.
+    /// Keeps dockerd from mounting or pruning a volume whose files have left.
+    Block(String),
+    /// Undoes both.
     Reveal(String),
     /// Sets those files aside for good.
     Outdate(String),

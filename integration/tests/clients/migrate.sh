@@ -215,13 +215,17 @@ refuses 'empty /data/unnamed' migrate back db
 migrate back db --ignore unnamed >&2
 prints '2 2' sorted in_swarm n2 db cat /data/file /data/unnamed/file
 
-# An old copy cannot be mounted until the return.
+# Until the return, neither an old copy nor the volume of a stopped container can be mounted or pruned.
 returned=$(swarm service inspect -f '{{(index .Spec.TaskTemplate.ContainerSpec.Mounts 1).Source}}' db)
 swarm run --name exited --network none -v named:/data web:1 touch /data/stale
+on swarm/n2 run --name exited --network none -v named:/data web:1 true
 refuses 'named also has files on n1' migrate move db
 migrate move db --ignore unused >&2
 refuses 'has not moved' create other --mount "src=$returned,dst=/data" web:1
-refuses 'named/_data' swarm run --rm --network none -v named:/data web:1 true
+for node in n1 n2; do
+    on swarm/$node system prune --volumes -f >/dev/null
+    refuses 'too many l' on swarm/$node run --rm --network none -v named:/data web:1 true
+done
 migrate back db --ignore unnamed >&2
 prints stale swarm run --rm --network none -v named:/data web:1 ls /data
 

@@ -204,7 +204,7 @@ impl Migration {
         let now = self.survey().await?;
         let is_known = |survey: &Survey, node: &str, name: &str| {
             let volume = survey.machine(node).ok().and_then(|it| it.volume(name));
-            volume.is_some_and(|it| !it.is_guard() && !it.is_vacated)
+            volume.is_some_and(|it| !it.is_guard() && !it.is_vacated && it.link.is_none())
         };
         let is_emptied = |it: &VolumeCopy| {
             let is_own = own

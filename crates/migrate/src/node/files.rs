@@ -5,15 +5,18 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+
+const LOOP: &str = "_data";
 
 pub(super) fn has_files(directory: &Path) -> io::Result<bool> {
     match fs::read_dir(directory) {
         Err(error) if [ErrorKind::NotFound, ErrorKind::NotADirectory].contains(&error.kind()) => {
             Ok(false)
         }
+        Err(_) if is_blocked(directory) => Ok(false),
         entries => Ok(entries?.next().is_some()),
     }
 }
@@ -82,6 +85,7 @@ pub(super) fn give(
     own: &Path,
     target: &Path,
 ) -> io::Result<Option<PathBuf>> {
+    former.into_iter().chain([target]).try_for_each(unblock)?;
     let origin = former.unwrap_or(target);
     if !origin.try_exists()? {
         transfer(origin, own)?;
@@ -130,12 +134,35 @@ pub(super) fn respell(path: &Path, directory: &Path) -> Option<String> {
     spelling?.into_os_string().into_string().ok()
 }
 
-/// Renames `_data` to `_data.unused`, unless that has happened.
+/// Puts a link to itself in place of a missing `_data`. dockerd can neither mount nor prune such a volume.
+pub(super) fn block(data: &Path) -> io::Result<()> {
+    match symlink(LOOP, data) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        other => other,
+    }
+}
+
+fn is_blocked(data: &Path) -> bool {
+    data.read_link().is_ok_and(|it| it == Path::new(LOOP))
+}
+
+fn unblock(data: &Path) -> io::Result<()> {
+    if is_blocked(data) {
+        fs::remove_file(data)?;
+    }
+    Ok(())
+}
+
+/// Renames `_data` to `_data.unused`, and blocks it, unless that has happened.
 pub(super) fn hide(data: &Path) -> io::Result<()> {
-    rename_once(data, &unused(data))
+    if !is_blocked(data) {
+        rename_once(data, &unused(data))?;
+    }
+    block(data)
 }
 
 pub(super) fn reveal(data: &Path) -> io::Result<()> {
+    unblock(data)?;
     rename_once(&unused(data), data)
 }
 
