@@ -141,9 +141,10 @@ impl Migration {
         }
         if group.phase == Phase::Returning {
             if group.stops_first {
-                self.remove_services(survey, group).await?;
+                // If dockerd fails in these, netd still serves.
                 self.park(survey, group).await?;
                 self.remove_guards(group).await?;
+                self.remove_services(survey, group).await?;
                 let own = self.netd.cluster_volumes().await?;
                 self.give_volumes(survey, group).await?;
                 if has_seen_volumes {

@@ -233,6 +233,7 @@ impl Migration {
                 // netd looks for the copies of a volume when a service gets the mount.
                 spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = Value::Null;
             }
+            member.has_login = secrets.logins.contains_key(&member.id);
             let created: Value = Call::post("/services/create", spec)
                 .with_login(secrets.logins.get(&member.id))
                 .to(&self.netd)

@@ -105,6 +105,9 @@ pub(crate) struct Member {
     /// Those on 127.0.0.1. In a task of netd, `localhost` is `::1` too.
     #[serde(default)]
     pub(crate) local_listeners: BTreeSet<u16>,
+    /// Whether the swarm has a registry login for it.
+    #[serde(default)]
+    pub(crate) has_login: bool,
     /// The name by which netd finds its image, if that is another.
     pub(crate) image: Option<String>,
     /// The ID of the image that its tasks have run in the swarm.

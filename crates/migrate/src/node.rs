@@ -81,6 +81,12 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             former,
             holder,
         } => json!(node.give(&name, former, holder).await?),
+        Step::Shortage(names) => {
+            let own = netd.host().await?.state_dir.join("volumes");
+            let own = Vec::from_iter(names.iter().map(|it| own.join(it).join("_data")));
+            let measure = move |theirs: &Path| files::shortage(&own, theirs);
+            json!(blocking(node.directory("volumes").await?, measure).await?)
+        }
         Step::RemoveEmpty(name) => json!(node.remove_empty(&name).await?),
         Step::Declare(spec) => json!(netd.create_volume(&spec).await.map(drop)?),
         Step::Missing(paths) => {

@@ -17,6 +17,7 @@ pub(crate) struct Object {
     pub(crate) id: String,
     pub(crate) version: Value,
     pub(crate) spec: Value,
+    pub(crate) previous_spec: Value,
     pub(crate) endpoint: Value,
     pub(crate) update_status: Value,
     pub(crate) description: Value,
@@ -139,6 +140,8 @@ pub(crate) struct Volume {
     pub(crate) has_late_files: bool,
     /// Whether a move has left nothing in its directory.
     pub(crate) is_vacated: bool,
+    /// Whether its directory is that of another mount.
+    pub(crate) is_mount_point: bool,
     /// The target, if its directory is a symbolic link.
     pub(crate) link: Option<PathBuf>,
     /// The size of a volume that rename(2) cannot move to netd's directory.

@@ -57,6 +57,8 @@ pub(crate) enum Step {
         /// The service whose holder keeps it from prunes, by its ID, and an image for that.
         holder: Option<(String, String)>,
     },
+    /// Returns the needs of these volumes of netd, if dockerd has no room for them.
+    Shortage(Vec<String>),
     /// Removes a volume of netd if it is an empty directory that no container has.
     RemoveEmpty(String),
     /// Gives netd a volume on a device.
@@ -125,6 +127,8 @@ pub(crate) struct Facts {
     pub(crate) free_bytes: u64,
     /// Of dockerd's volumes, if they are on another file system.
     pub(crate) separate_free_bytes: Option<u64>,
+    /// Whether their directory is a symbolic link.
+    pub(crate) has_linked_volumes: bool,
 }
 
 /// The peer of a connected UDP socket. It stays the same when a port passes to the other cluster.

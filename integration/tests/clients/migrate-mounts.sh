@@ -80,9 +80,14 @@ done
 migrate back again >&2
 
 # An image that has been pulled by hand keeps its name if netd cannot pull it.
-start pulled --replicas 0 127.0.0.1:5000/pulled:1
+login() { mkdir -p docker && echo "{\"auths\": {\"127.0.0.1:5000\": {\"auth\": \"$(printf "$1" | base64)\"}}}" >docker/config.json; }
+login old:secret
+start pulled --replicas 0 --with-registry-auth 127.0.0.1:5000/pulled:1
 migrate move pulled >&2
 docker image inspect 127.0.0.1:5000/pulled:1 >/dev/null
+login new:secret
+update pulled --no-resolve-image --with-registry-auth
+refuses 'registry login from before the move' migrate back pulled
 
 # A high port is awaited if another service names it. This server gets none in netd.
 start rpc --label com.docker.stack.namespace=rpc web:1 sh -c 'grep -q swarm/n1 /proc/self/mountinfo && httpd -p 50051; sleep 999'

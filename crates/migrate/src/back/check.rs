@@ -54,6 +54,7 @@ impl Migration {
                 self.check_changes(survey, group, &mut remarks).await?;
                 self.check_neighbours(survey, group, all, &mut remarks)
                     .await?;
+                self.check_logins(survey, group, &mut remarks);
                 self.check_outsiders(survey, group, &mut remarks).await?;
                 self.check_clients(survey, group, &mut remarks).await?;
                 self.check_places(survey, group, &mut remarks).await?;
@@ -464,29 +465,8 @@ impl Migration {
         remarks.blockers.extend(foreign_users(&group, survey));
         self.check_replicas(&group, remarks).await?;
         self.check_readers(survey, &group, remarks).await?;
+        self.check_disks(survey, &group, remarks).await?;
         let all = self.netd.cluster_volumes().await?;
-        for machine in survey.reachable() {
-            let node = &machine.node.name;
-            let here = all.iter().filter(|own| {
-                own.node.as_ref() == Some(node)
-                    && group.volumes().iter().any(|it| it.name == own.name)
-            });
-            let needed: u64 = here.filter_map(|it| it.size_bytes).sum();
-            if machine
-                .facts
-                .separate_free_bytes
-                .is_some_and(|it| it < needed)
-            {
-                remarks.object(
-                    &self.options,
-                    "disk",
-                    format!(
-                        "{node}: dockerd's directory lacks room for copies of {} MiB",
-                        needed >> 20
-                    ),
-                );
-            }
-        }
         for (name, member) in &group.services {
             for volume in member.volumes.iter().filter(|it| it.had_files) {
                 if let Some(path) = &volume.unnamed_at {

@@ -18,7 +18,7 @@ use crate::session::Migration;
 use crate::spec;
 use crate::survey::{Survey, attachments};
 
-/// The fields of a container that Docker's form has: a change of them shows in the fingerprint.
+/// The fields of a container that Docker's form has: a change of them shows in the fingerprint, but for the login.
 const IN_DOCKER: &str = "DnsOptions DnsSearch DnsServers Entrypoint GatewayHosts Groups Hosts Image Init LogDriver \
     LogOptions Login Mounts NoNewPrivileges OomScore OpenStdin ReadOnly Seccomp SwapBytes Swappiness Sysctls Tty Ulimits Unfiltered";
 
@@ -38,6 +38,16 @@ impl Migration {
             }
         }
         Ok(())
+    }
+
+    /// No API shows a login, so any update may have renewed it.
+    pub(super) fn check_logins(&self, survey: &Survey, group: &Group, remarks: &mut Remarks) {
+        for (name, _) in group.services.iter().filter(|it| it.1.has_login) {
+            let previous = survey.own(name).map(|it| &it.previous_spec);
+            if previous.is_some_and(|it| it.is_object() && it["Labels"][spec::MOVED] != "false") {
+                remarks.object(&self.options, "logins", format!("{name} has been updated in netd, and the swarm has its registry login from before the move: if that has changed, repeat `docker service update --with-registry-auth` there"));
+            }
+        }
     }
 
     /// The swarm has to keep a service off the nodes that netd keeps it off.

@@ -11,6 +11,7 @@ use crate::objects::{Object, list};
 use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
+use crate::step::Step;
 use crate::survey::Survey;
 
 impl Migration {
@@ -141,6 +142,26 @@ impl Migration {
                         task.name, volume.name
                     ),
                 );
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn check_disks(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        for (_, machine) in survey.members() {
+            let node = &machine.node;
+            let here = group
+                .volumes()
+                .into_iter()
+                .filter(|it| it.node == node.name);
+            let step = Step::Shortage(here.map(|it| it.name.clone()).collect());
+            if let Some(needs) = self.on::<Option<String>>(node, step).await? {
+                remarks.object(&self.options, "disk", format!("{}: dockerd's directory lacks room for copies of {needs}, and {} would be down until it has", node.name, group.name()));
             }
         }
         Ok(())

@@ -46,6 +46,7 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
     };
     let mut volumes = volumes(&node.dockerd).await?;
     let theirs = Path::new(text(&info["DockerRootDir"])).join("volumes");
+    let has_linked_volumes = theirs.is_symlink();
     let host = node.netd.host().await?;
     let (volumes, free_bytes, separate_free_bytes) =
         blocking(host.state_dir.clone(), move |state| {
@@ -61,7 +62,12 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
                 volume.link = volume.mountpoint.read_link().ok();
                 volume.has_unused_files = files::has_files(&files::unused(&volume.mountpoint))?;
                 volume.copy_bytes = files::crosses_mounts(&volume.mountpoint, &own)
-                    .then(|| files::size(&volume.mountpoint));
+                    .then(|| files::usage(&volume.mountpoint).0);
+                volume.is_mount_point = volume.link.is_none()
+                    && files::crosses_mounts(
+                        &volume.mountpoint,
+                        volume.mountpoint.parent().unwrap_or(state),
+                    );
             }
             for guard in volumes.iter_mut().filter(|it| it.is_guard()) {
                 guard.link = guard.mountpoint.read_link().ok();
@@ -117,6 +123,7 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
         volumes,
         free_bytes,
         separate_free_bytes,
+        has_linked_volumes,
     }))
 }
 

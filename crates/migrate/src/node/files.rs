@@ -9,6 +9,8 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+/// A copy gets this part of its size on top, for metadata and for the writes until the stop.
+const MARGIN: u64 = 20;
 const LOOP: &str = "_data";
 
 pub(super) fn has_files(directory: &Path) -> io::Result<bool> {
@@ -28,12 +30,26 @@ pub(super) fn crosses_mounts(one: &Path, other: &Path) -> bool {
         .is_err_and(|it| it.kind() == ErrorKind::CrossesDevices)
 }
 
-pub(super) fn size(directory: &Path) -> u64 {
+/// The bytes on the disk, and the number of files.
+pub(super) fn usage(directory: &Path) -> (u64, u64) {
     let entries = walkdir::WalkDir::new(directory).into_iter().flatten();
-    entries
+    let blocks = entries
         .filter_map(|it| it.metadata().ok())
-        .map(|it| it.blocks() * 512)
-        .sum()
+        .map(|it| it.blocks());
+    blocks.fold((0, 0), |(bytes, files), it| (bytes + it * 512, files + 1))
+}
+
+/// The needs of copies of these directories, if `place` is on another file system, and lacks room for them.
+pub(super) fn shortage(directories: &[PathBuf], place: &Path) -> io::Result<Option<String>> {
+    let copied = directories.iter().filter(|it| crosses_mounts(it, place));
+    let (bytes, files) = copied
+        .map(|it| usage(it))
+        .fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+    let room = rustix::fs::statvfs(place)?;
+    // Some file systems do not count their inodes.
+    let is_short = bytes + bytes / MARGIN > room.f_bavail * room.f_frsize
+        || room.f_files > 0 && files > room.f_favail;
+    Ok(is_short.then(|| format!("{} MiB in {files} files", bytes >> 20)))
 }
 
 /// Replaces the empty or missing `target` by `source`, unless that has happened.
@@ -258,6 +274,33 @@ mod tests {
 
     fn content(data: &Path) -> String {
         fs::read_to_string(data.join("file")).unwrap()
+    }
+
+    #[test]
+    fn a_copy_needs_room_for_blocks_and_for_inodes() {
+        use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
+
+        if !rustix::process::geteuid().is_root() {
+            return eprintln!("SKIPPED: needs root");
+        }
+        let [source, place] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        for number in 0..20 {
+            fs::write(source.path().join(number.to_string()), "1").unwrap();
+        }
+        File::create(source.path().join("sparse"))
+            .unwrap()
+            .set_len(1 << 30)
+            .unwrap();
+        let is_short = |options| {
+            mount("none", place.path(), "tmpfs", MountFlags::empty(), options).unwrap();
+            let found = shortage(&[source.path().to_owned()], place.path());
+            unmount(place.path(), UnmountFlags::DETACH).unwrap();
+            found.unwrap().is_some()
+        };
+        assert_eq!(
+            [c"size=40k", c"size=1m,nr_inodes=10", c"size=1m"].map(is_short),
+            [true, true, false]
+        );
     }
 
     #[test]

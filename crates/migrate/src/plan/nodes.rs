@@ -162,7 +162,7 @@ impl Survey {
             if node.status["State"] != "ready" {
                 return Some(format!("node {name} of the swarm is down, and may have data: start it, or use `docker node rm`"));
             }
-            self.members().all(|it| it.0.id != node.id).then(|| format!("node {name} of the swarm needs a running dockerd, and a netd in this cluster: see `netctl node add`"))
+            self.members().all(|it| it.0.id != node.id).then(|| format!("node {name} of the swarm needs a running, unlocked dockerd, and a netd in this cluster: see `netctl node add`"))
         });
         silent.chain(missing).collect()
     }
@@ -238,6 +238,9 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
     }
     if !facts.chains.is_empty() && waiting().next().is_some() {
         remarks.object(options, "chains", format!("{node}: the firewall refuses or translates packets in {}, and no rule holds for netd's published ports, nor one about dockerd's bridges or subnets for the outbound traffic of its tasks: see the labels netd.ports.from and netd.allow.to", list(&facts.chains)));
+    }
+    if facts.has_linked_volumes && waiting().any(|it| !it.volumes().is_empty()) {
+        remarks.blockers.insert(format!("{node}: dockerd's directory `volumes` is a link, so it could not remove the guards of moved volumes: use a bind mount"));
     }
     let is_api = |it: &(u64, String)| [2375, 2376].contains(&it.0) && it.1 == "tcp";
     if facts.servers.iter().any(is_api) && waiting().next().is_some() {

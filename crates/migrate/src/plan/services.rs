@@ -312,6 +312,9 @@ impl Check<'_> {
             if stated.is_some_and(|it| !it.is_empty() && json!(it) != json!(volume.options)) {
                 self.remarks.object(self.options, "options", format!("volume {name} on {node} lacks the options that its mount states, and netd would follow those: take them out"));
             }
+            if volume.is_mount_point {
+                self.block(format!("volume {name} is a mount point on {node}, and cannot leave: mount it elsewhere, and use a bind"));
+            }
             if volume.driver != "local" {
                 self.block(format!(
                     "volume {name} has the driver {}, and netd has no plugins",
