@@ -4,6 +4,7 @@ mod check;
 mod settings;
 mod volumes;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ impl Migration {
             self.check_stop_order(&survey, &journal.groups)?;
             let mut selected = select(groups(&survey, &journal), stacks)?;
             // One name may accept the obstacles of several groups, so all are shown.
-            let mut reasons = Vec::new();
+            let mut reasons = BTreeSet::new();
             for group in &selected {
                 reasons.extend(obstacles(
                     self.check_return(&survey, group, &selected).await,
@@ -53,7 +54,7 @@ impl Migration {
             reasons.extend(obstacles(
                 self.check_orphans(&journal, &survey, stacks).await,
             )?);
-            refuse(reasons)?;
+            refuse(reasons.into_iter().collect())?;
             let all = selected.clone();
             for (index, group) in selected.iter_mut().enumerate() {
                 if index > 0 && group.phase != Phase::Swarm {
@@ -141,10 +142,9 @@ impl Migration {
         }
         if group.phase == Phase::Returning {
             if group.stops_first {
-                // If dockerd fails in these, netd still serves.
+                self.remove_services(survey, group).await?;
                 self.park(survey, group).await?;
                 self.remove_guards(group).await?;
-                self.remove_services(survey, group).await?;
                 let own = self.netd.cluster_volumes().await?;
                 self.give_volumes(survey, group).await?;
                 if has_seen_volumes {

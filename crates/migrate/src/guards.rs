@@ -136,7 +136,7 @@ impl Migration {
         for machine in self.machines().await? {
             if machine.fault.is_some() && !names(group).is_empty() {
                 (self.report)(format!(
-                    "{} does not answer, and its dockerd may keep guards in place of {}: remove them there, and rename `_data.unused` to `_data`",
+                    "{} does not answer, and its dockerd may keep guards in place of {}: remove them or their links `_data` there, and rename `_data.unused` to `_data`",
                     machine.node.name,
                     list(names(group))
                 ));

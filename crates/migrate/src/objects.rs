@@ -152,6 +152,15 @@ impl Volume {
     /// The device of a guard. It does not exist, and dockerd's error names it.
     pub(crate) const GUARD: &str = "/proc/this-volume-has-moved-to-netd";
 
+    /// The target of a link that takes the place of `_data` where no guard can be made.
+    pub(crate) const LOOP: &str = "_data";
+
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.link
+            .as_ref()
+            .is_some_and(|it| it.as_os_str() == Self::LOOP)
+    }
+
     pub(crate) fn is_guard(&self) -> bool {
         self.options
             .get("device")

@@ -45,7 +45,7 @@ impl Migration {
         for (name, _) in group.services.iter().filter(|it| it.1.has_login) {
             let previous = survey.own(name).map(|it| &it.previous_spec);
             if previous.is_some_and(|it| it.is_object() && it["Labels"][spec::MOVED] != "false") {
-                remarks.object(&self.options, "logins", format!("{name} has been updated in netd, and the swarm has its registry login from before the move: if that has changed, repeat `docker service update --with-registry-auth` there"));
+                remarks.object(&self.options, "logins", format!("{name} has been updated in netd, and the swarm has its registry login from before the move: if that has changed, use `--with-registry-auth` at its next deploy there"));
             }
         }
     }

@@ -153,12 +153,15 @@ impl Migration {
         group: &Group,
         remarks: &mut Remarks,
     ) -> Result<()> {
+        let mut copied = self.netd.cluster_volumes().await?;
+        copied.retain(|own| {
+            own.options.is_empty() && group.volumes().iter().any(|it| it.name == own.name)
+        });
         for (_, machine) in survey.members() {
             let node = &machine.node;
-            let here = group
-                .volumes()
-                .into_iter()
-                .filter(|it| it.node == node.name);
+            let here = copied
+                .iter()
+                .filter(|it| it.node.as_ref() == Some(&node.name));
             let step = Step::Shortage(here.map(|it| it.name.clone()).collect());
             if let Some(needs) = self.on::<Option<String>>(node, step).await? {
                 remarks.object(&self.options, "disk", format!("{}: dockerd's directory lacks room for copies of {needs}, and {} would be down until it has", node.name, group.name()));
@@ -225,7 +228,7 @@ impl Migration {
         let now = self.survey().await?;
         let is_known = |survey: &Survey, node: &str, name: &str| {
             let volume = survey.machine(node).ok().and_then(|it| it.volume(name));
-            volume.is_some_and(|it| !it.is_guard() && !it.is_vacated && it.link.is_none())
+            volume.is_some_and(|it| !it.is_guard() && !it.is_vacated && !it.is_blocked())
         };
         let is_emptied = |it: &VolumeCopy| {
             let is_own = own

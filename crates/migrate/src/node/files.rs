@@ -9,9 +9,10 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use crate::objects::Volume;
+
 /// A copy gets this part of its size on top, for metadata and for the writes until the stop.
 const MARGIN: u64 = 20;
-const LOOP: &str = "_data";
 
 pub(super) fn has_files(directory: &Path) -> io::Result<bool> {
     match fs::read_dir(directory) {
@@ -152,14 +153,15 @@ pub(super) fn respell(path: &Path, directory: &Path) -> Option<String> {
 
 /// Puts a link to itself in place of a missing `_data`. dockerd can neither mount nor prune such a volume.
 pub(super) fn block(data: &Path) -> io::Result<()> {
-    match symlink(LOOP, data) {
+    match symlink(Volume::LOOP, data) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         other => other,
     }
 }
 
 fn is_blocked(data: &Path) -> bool {
-    data.read_link().is_ok_and(|it| it == Path::new(LOOP))
+    data.read_link()
+        .is_ok_and(|it| it == Path::new(Volume::LOOP))
 }
 
 fn unblock(data: &Path) -> io::Result<()> {

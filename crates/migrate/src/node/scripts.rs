@@ -51,20 +51,22 @@ pub(super) fn outdated(departure: &Departure<'_>, places: &[&str]) -> io::Result
     let [from, to] = [departure.from, departure.to].map(Path::to_string_lossy);
     let names = Vec::from_iter(departure.services.iter().map(|it| escape(it))).join("|");
     let [program, successor] = departure.programs;
-    let [directory, command, unmeant] = [
+    let command = |program| format!(r"{program} (?:exec|ps|cp) .*(?-u:\b)(?:{names})(?-u:\b)");
+    let [directory, old, new, unmeant] = [
         format!(r"(?m){}(?:/volumes|/?(?:[^\w./-]|$))", escape(&from)),
-        format!(r"{program} (?:exec|ps|cp) .*(?-u:\b)(?:{names})(?-u:\b)"),
+        command(program),
+        command(successor),
         r#"(?m)^\s*#.*|(?:exclude|data-root)["':= ]+\S+|.*netd\.sock.*"#.to_owned(),
     ]
     .map(|it| Regex::new(&it).map_err(io::Error::other));
-    let (directory, command, unmeant) = (directory?, command?, unmeant?);
+    let (directory, old, new, unmeant) = (directory?, old?, new?, unmeant?);
     let misses = |whole: String| {
         if !whole.contains(&*from) && !whole.contains(program) {
             return false;
         }
         let text = unmeant.replace_all(&whole, "");
         directory.is_match(&text) && !text.contains(&*to)
-            || command.is_match(&text) && !text.contains(&format!("{successor} exec"))
+            || old.is_match(&text) && !new.is_match(&text)
     };
     // The files of /proc have no size.
     let is_outdated = |file: &&str| {
@@ -92,7 +94,7 @@ mod tests {
             ("all", copy),
             (
                 "dump",
-                "docker exec $(docker ps -qf name=shop_db) pg_dump | gzip",
+                "docker exec $(docker ps -qf name=shop_db) pg_dump | gzip\nnetctl exec wiki_db pg_dump",
             ),
             ("one", "tar -c /srv/docker/volumes/data/_data"),
             (".history", copy),

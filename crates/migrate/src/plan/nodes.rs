@@ -239,7 +239,11 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
     if !facts.chains.is_empty() && waiting().next().is_some() {
         remarks.object(options, "chains", format!("{node}: the firewall refuses or translates packets in {}, and no rule holds for netd's published ports, nor one about dockerd's bridges or subnets for the outbound traffic of its tasks: see the labels netd.ports.from and netd.allow.to", list(&facts.chains)));
     }
-    if facts.has_linked_volumes && waiting().any(|it| !it.volumes().is_empty()) {
+    if facts.has_linked_volumes
+        && waiting()
+            .flat_map(Group::volumes)
+            .any(|it| it.unnamed_at.is_none())
+    {
         remarks.blockers.insert(format!("{node}: dockerd's directory `volumes` is a link, so it could not remove the guards of moved volumes: use a bind mount"));
     }
     let is_api = |it: &(u64, String)| [2375, 2376].contains(&it.0) && it.1 == "tcp";

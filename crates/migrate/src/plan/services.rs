@@ -299,7 +299,12 @@ impl Check<'_> {
             } else if copy.unnamed_at.is_some() && copy.had_files {
                 self.remarks.object(self.options, "unnamed", format!("its unnamed volume {name} moves, and gets a name; after a failed move or `back`, a deploy to the swarm starts with an empty one unless its file states that name"));
             }
-            if let Some(target) = &volume.link {
+            if volume.is_blocked() {
+                self.block(format!(
+                    "an earlier move has blocked volume {name} on {node}: remove the link {}",
+                    volume.mountpoint.display()
+                ));
+            } else if let Some(target) = &volume.link {
                 self.remarks.object(self.options, "links", format!("volume {name} is a link to {} on {node}, and its files would leave that directory for good", target.display()));
             }
             if volume.options.get("type").is_some_and(|it| it == "tmpfs") {
