@@ -76,6 +76,7 @@ eventually refuses "reading has Docker's socket*would not replace its tasks on o
 start idle --replicas 0 --constraint node.platform.os==linux --mount "type=bind,src=$PWD/shared,dst=/shared" web:1
 refuses 'not clear which node has the files of its binds' migrate move idle
 start meshed --replicas 0 --publish 8085:80 web:1
+eventually prints 1 swarm service inspect -f '{{len .Endpoint.VirtualIPs}}' meshed
 vip=$(swarm service inspect -f '{{(index .Endpoint.VirtualIPs 0).Addr}}' meshed)
 bridge=$(swarm network inspect -f '{{(index .IPAM.Config 0).Gateway}}' docker_gwbridge)
 swarm service update -d --env-add "PEERS=${vip%/*},$bridge,10.0.0.0/8" meshed >/dev/null
