@@ -128,6 +128,7 @@ pub(super) async fn restore(
     let cluster = request.before.state.cluster();
     let data_path = cluster.map(|it| it.spec.data_path_port);
     ports::check(context, addresses.advertise.ip(), data_path).await?;
+    ports::check_manager(addresses.listen).await?;
     let host = |error: anyhow::Error| MembershipError::Host(error);
     dir.remove().map_err(|error| host(error.into()))?;
     let node = restore_log(dir, addresses, request).await;

@@ -2,7 +2,7 @@
 //! gossip and VXLAN start later, and could only report the conflict.
 
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use model::{Port, Protocol};
@@ -35,6 +35,22 @@ pub(super) async fn check(
         check_port((any, port), Protocol::Udp, "VXLAN").await?;
     }
     Ok(())
+}
+
+/// For a manager that starts only after the answer, as that of a restore does.
+pub(super) async fn check_manager(listen: SocketAddr) -> Result<(), MembershipError> {
+    match Port::try_from(i64::from(listen.port())) {
+        Ok(port) => {
+            check_port(
+                (listen.ip(), port),
+                Protocol::Tcp,
+                "its manager (see --listen-addr)",
+            )
+            .await
+        }
+        // The kernel chooses one.
+        Err(_) => Ok(()),
+    }
 }
 
 /// Whether netd's VXLAN device exists: it remains from an earlier cluster, or serves the node's containers.

@@ -86,8 +86,19 @@ impl Migration {
         self.alone(async {
             let journal = Journal::read(&self.netd).await?;
             let mut remarks = Remarks::default();
-            for group in journal.groups.iter().filter(|_| !journal.is_final) {
-                let reason = format!("{} needs the journal, and could neither return nor finish its move: first run `netctl migrate back` or `finish`", group.name());
+            let own = api::NodeApi::services(&self.netd).await?;
+            let open = journal.groups.iter().filter(|_| !journal.is_final);
+            let volumes = api::NodeApi::cluster_volumes(&self.netd).await?;
+            // Without an answer of the swarm, it may still have them.
+            let survey = self.survey().await.ok();
+            let (live, abandoned): (Vec<_>, Vec<_>) = open.partition(|group| {
+                survey.as_ref().is_none_or(|it| it.services.iter().any(|it| group.has(&it.id))) ||
+                own.iter().any(|it| group.services.contains_key(&it.name))
+                    || group.volumes().iter().any(|copy| volumes.iter().any(|it| it.name == copy.name))
+                    || group.phase != Phase::Moved
+            });
+            for group in live {
+                let reason = format!("{} needs the journal, and could neither return nor finish its move: first run `netctl migrate back` or `finish`, or remove it from both clusters, with its volumes in netd", group.name());
                 remarks.object(&self.options, "journal", reason);
             }
             for it in self.machines().await? {
@@ -97,6 +108,9 @@ impl Migration {
                 }
             }
             refuse(remarks.blockers.into_iter().collect())?;
+            for group in abandoned {
+                self.remove_guards(group).await?;
+            }
             journal.remove(&self.netd).await
         })
         .await

@@ -159,6 +159,8 @@ impl Migration {
                         "{}: dockerd's unused copy of {name} is now `_data.old-N`",
                         node.name
                     ));
+                } else if machine.volume(name).is_some_and(Volume::is_blocked) {
+                    self.on::<()>(node, Step::Reveal(name.clone())).await?;
                 }
             }
             for name in names(group).into_iter().filter(is_guard) {

@@ -5,6 +5,7 @@ mod facts;
 mod files;
 mod firewall;
 mod raft;
+mod routing;
 mod scripts;
 
 use std::collections::BTreeSet;

@@ -117,6 +117,8 @@ pub(crate) struct Facts {
     pub(crate) bridges: BTreeSet<IpAddr>,
     /// The chains of the host's firewall that may refuse or redirect clients.
     pub(crate) chains: BTreeSet<String>,
+    /// Examples of its routes, routing rules and IPsec policies that do.
+    pub(crate) routing: Vec<String>,
     /// The ports and protocols on which the node's own processes serve others.
     #[serde(default)]
     pub(crate) servers: BTreeSet<(u64, String)>,

@@ -158,6 +158,7 @@ refuses 'restriction encrypted only in netd*restriction netd.allow.from only in 
 
 # A backup from before a return starts no twins without data.
 netctl cluster leave --force >&2
+refuses 'port 2377/tcp*--listen-addr' netctl cluster restore state --advertise-addr "$NODE"
 prints '*store, writer is left out*' sh -c '"$@" 2>&1' - "$PROGRAMS/netctl" --socket n1.sock cluster restore state --advertise-addr "$NODE" --listen-addr 0.0.0.0:2378
 prints 'many nested pulled worker' sorted docker service ls --format '{{.Name}}'
 refuses 'service store has not moved' create store web:1

@@ -48,6 +48,9 @@ filter() { nsenter "--net=/run/netns/$LAB-n1" iptables -t raw "$1" PREROUTING -s
 filter -A
 refuses 'or translates packets in PREROUTING' migrate move web
 filter -D
+ip -n "$LAB-n1" route add unreachable 203.0.113.9
+refuses 'such as `unreachable 203.0.113.9`' migrate move web
+ip -n "$LAB-n1" route del 203.0.113.9
 refuses 'no stack wbe' migrate move wbe
 for node in n1 n2; do on swarm/$node run --rm --network none -v twice:/data web:1 touch /data/file; done
 start twice --replicas 0 --mount src=twice,dst=/data web:1

@@ -9,7 +9,7 @@ use api::cluster::NetworkSpec;
 use ipnetwork::IpNetwork;
 use serde_json::{Value, json};
 
-use super::{Daemons, blocking, containers, files, firewall};
+use super::{Daemons, blocking, containers, files, firewall, routing};
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::objects::{Volume, items, text};
@@ -92,6 +92,7 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
         node.netd.images().await?,
     );
     let networks: Vec<Value> = Call::get("/networks").to(&node.dockerd).await?;
+    let bridges = networks.iter().flat_map(bridge_addresses).collect();
     let gateway = networks.iter().find(|it| it["Name"] == "docker_gwbridge");
     let missing = images
         .iter()
@@ -109,7 +110,8 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
             })
             .collect(),
         restrictions: restrictions(&info, &settings, gateway.unwrap_or(&Value::Null)),
-        bridges: networks.iter().flat_map(bridge_addresses).collect(),
+        routing: routing::restrictions(&bridges).await,
+        bridges,
         defaults: defaults(&info, &settings, &host.log_driver, host.runtime.as_deref()),
         servers: containers::servers(),
         senders: containers::senders(),

@@ -185,6 +185,7 @@ pub(super) fn reveal(data: &Path) -> io::Result<()> {
 }
 
 pub(super) fn outdate(data: &Path) -> io::Result<()> {
+    unblock(data)?;
     if unused(data).try_exists()? {
         set_aside(&unused(data))?;
     }
