@@ -13,8 +13,9 @@ use model::steering::Handover;
 
 use crate::data::{idle_copies, other_copies};
 use crate::error::{Result, found, obstacles, refuse};
+use crate::holders::holder_of;
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
-use crate::objects::{service_of_task, text};
+use crate::objects::service_of_task;
 use crate::plan::{groups, select};
 use crate::room::start_order;
 use crate::session::Migration;
@@ -215,15 +216,7 @@ impl Migration {
                 node, source, name, ..
             } = copy;
             let machine = survey.machine(node)?;
-            let mut users = group
-                .services
-                .values()
-                .filter(|it| it.volumes.contains(copy));
-            let holder = users.find_map(|member| {
-                let stated = text(&spec::container(&survey.service(&member.id)?.spec)["Image"]);
-                let image = member.image_id.as_deref().unwrap_or(stated);
-                Some((member.id.clone(), image.to_owned()))
-            });
+            let holder = holder_of(copy, group, survey);
             // A task that has ended is a user until it is cleaned up.
             self.until(async || {
                 if let Some(path) = self
@@ -259,6 +252,15 @@ impl Migration {
             if let Ok(machine) = survey.machine(copy.node.as_deref().unwrap_or_default()) {
                 self.on::<()>(&machine.node, Step::RemoveEmpty(copy.name.clone()))
                     .await?;
+            }
+        }
+        for it in self.netd.cluster_volumes().await? {
+            if it.options.is_empty() && group.volumes().iter().any(|copy| copy.name == it.name) {
+                (self.report)(format!(
+                    "{}: a copy of {} that no task has had stays in netd: see `netctl volume export`",
+                    it.node.unwrap_or_default(),
+                    it.name
+                ));
             }
         }
         for (machine, volume) in other_copies(group, survey).filter(|it| it.1.is_device()) {

@@ -37,6 +37,11 @@ impl Migration {
                         path.display()
                     ));
                 }
+                let volumes = survey.members().flat_map(|it| &it.1.facts.volumes);
+                journal.devices = volumes
+                    .filter(|it| it.is_device())
+                    .map(|it| it.name.clone())
+                    .collect();
                 journal.is_final = true;
                 journal.nodes = survey
                     .members()
@@ -47,17 +52,21 @@ impl Migration {
                     .insert(String::new(), crate::claims::lasting(&survey).collect());
                 journal.write(&self.netd).await?;
             }
-            let machines = self.machines().await?;
-            let containers = machines
-                .iter()
-                .filter(|it| journal.covers(&it.node.id, it.swarm_id()))
-                .flat_map(|it| &it.facts.containers);
-            refuse(
-                containers
-                    .filter(|it| it.runs() && it.service().is_some())
+            // Those of a service that has just been removed take a moment.
+            self.until(async || {
+                let machines = self.machines().await?;
+                let ended = machines
+                    .iter()
+                    .filter(|it| journal.covers(&it.node.id, it.swarm_id()));
+                let tasks = ended
+                    .flat_map(|it| &it.facts.containers)
+                    .filter(|it| it.runs() && it.service().is_some());
+                Ok(tasks
                     .map(|it| format!("the swarm runs {}: remove its service", it.name()))
-                    .collect(),
-            )?;
+                    .collect())
+            })
+            .await?;
+            let machines = self.machines().await?;
             self.note_remains(&mut journal, &machines).await?;
             let mut rest = Remarks::default();
             // Managers come last.
@@ -98,7 +107,7 @@ impl Migration {
                     || group.phase != Phase::Moved
             });
             for group in live {
-                let reason = format!("{} needs the journal, and could neither return nor finish its move: first run `netctl migrate back` or `finish`, or remove it from both clusters, with its volumes in netd", group.name());
+                let reason = format!("{} needs the journal, and could neither return nor finish its move, and dockerd would keep its guards and links `_data`: first run `netctl migrate back` or `finish`, or remove it from both clusters, with its volumes in netd", group.name());
                 remarks.object(&self.options, "journal", reason);
             }
             for it in self.machines().await? {

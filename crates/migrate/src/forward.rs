@@ -322,6 +322,9 @@ impl Migration {
         survey: &Survey,
         group: &mut Group,
     ) -> Result<()> {
+        if !group.has_taken {
+            self.hold_volumes(survey, group).await?;
+        }
         (self.report)(format!("{}: stopping the swarm's tasks", group.name()));
         self.park(survey, group).await?;
         let services = self.services(Side::Netd, group).await?;
@@ -367,6 +370,7 @@ impl Migration {
         // The wait may be interrupted. Both steps come again at the end, and a missing guard is an error only there.
         self.park_for_good(survey, group).await?;
         let _ = self.add_guards(group).await;
+        self.end_holds(survey, group).await?;
         self.await_health(survey, group).await?;
         self.until(async || self.idle_volumes(group).await).await
     }

@@ -120,7 +120,13 @@ impl Migration {
 
     /// Removes a volume without files, and the containers that have it.
     async fn remove_with(&self, node: &Node, name: &str, users: &[&Container]) -> Result<()> {
-        let containers = users.iter().map(|it| format!("/containers/{}", it.id));
+        let containers = users.iter().map(|it| {
+            format!(
+                "/containers/{}?force={}",
+                it.id,
+                it.labels.contains_key(Container::HOLDER)
+            )
+        });
         for path in containers.chain([format!("/volumes/{name}")]) {
             // The swarm may be removing a container, too.
             self.until(async || {

@@ -1,18 +1,25 @@
-//! Containers of dockerd that never start. They keep volumes and images that no task has from the swarm and from prunes.
+//! Containers of dockerd that keep volumes and images that no task has from the swarm and from prunes.
+//!
+//! `system prune` first removes stopped containers, so the holder of a volume's only copy runs a program that waits.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use api::Client;
+use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 
 use crate::engine::Call;
 use crate::error::{Error, Result, found};
-use crate::journal::Group;
+use crate::journal::{Group, VolumeCopy};
 use crate::objects::{Container, MountPoint, Object, is_unnamed, text};
 use crate::session::Migration;
+use crate::spec;
 use crate::step::Step;
-use crate::survey::Machine;
+use crate::survey::{Machine, Survey};
+
+/// A static program that can wait in any image. The package recommends it.
+const PAUSE: &str = "/usr/bin/catatonit";
 
 impl Migration {
     /// The swarm deletes logs with their task, and unnamed volumes unless another container has them. A prune spares that one's image, too.
@@ -61,6 +68,32 @@ impl Migration {
         Ok(())
     }
 
+    /// Holds the volumes of a group for the time between the stop of its tasks and their own move.
+    pub(crate) async fn hold_volumes(&self, survey: &Survey, group: &Group) -> Result<()> {
+        let hold = async |copy: &VolumeCopy| {
+            let step = Step::Hold {
+                name: copy.source.clone(),
+                holder: holder_of(copy, group, survey),
+            };
+            self.on::<()>(&survey.machine(&copy.node)?.node, step).await
+        };
+        try_join_all(group.volumes().into_iter().map(hold))
+            .await
+            .map(drop)
+    }
+
+    /// Undoes that, once they have left.
+    pub(crate) async fn end_holds(&self, survey: &Survey, group: &Group) -> Result<()> {
+        for copy in group.volumes() {
+            let call = Call::delete(format!("/containers/{}?force=1", holder_name(&copy.source)));
+            found(
+                self.dockerd::<Value>(&survey.machine(&copy.node)?.node, call)
+                    .await,
+            )?;
+        }
+        Ok(())
+    }
+
     /// Removes the holders, without their volumes. One stays if no task has its returned files, as with a job.
     pub(crate) async fn release_volumes(&self, group: &Group) -> Result<()> {
         let volumes = group.volumes();
@@ -83,7 +116,7 @@ impl Migration {
                 found(
                     self.dockerd::<Value>(
                         &machine.node,
-                        Call::delete(format!("/containers/{}", holder.id)),
+                        Call::delete(format!("/containers/{}?force=1", holder.id)),
                     )
                     .await,
                 )?;
@@ -93,14 +126,50 @@ impl Migration {
     }
 }
 
-/// Creates the holder of a volume that returns, with the service's image or else with any.
+/// The ID of a service with a volume, and an image for its holder.
+pub(crate) fn holder_of(
+    copy: &VolumeCopy,
+    group: &Group,
+    survey: &Survey,
+) -> Option<(String, String)> {
+    let mut users = group
+        .services
+        .values()
+        .filter(|it| it.volumes.contains(copy));
+    users.find_map(|member| {
+        let stated = text(&spec::container(&survey.service(&member.id)?.spec)["Image"]);
+        let image = member.image_id.as_deref().unwrap_or(stated);
+        Some((member.id.clone(), image.to_owned()))
+    })
+}
+
+/// Without the volume's name: scripts find tasks by `docker ps --filter name=`.
+fn holder_name(volume: &str) -> String {
+    format!(
+        "netd-migrate.{}",
+        xxhash_rust::xxh3::xxh3_64(volume.as_bytes())
+    )
+}
+
+/// One that cannot start still holds its volume against all but a prune of containers.
+pub(crate) async fn start_holder(dockerd: &Client, volume: &str) {
+    let start = Call::post(
+        format!("/containers/{}/start", holder_name(volume)),
+        Value::Null,
+    );
+    if Path::new(PAUSE).exists() {
+        let _ = start.to::<Value>(dockerd).await;
+    }
+}
+
+/// Creates the holder of a volume, with the service's image or else with any.
 pub(crate) async fn hold_volume(
     dockerd: &Client,
     volume: &str,
     service: &String,
     image: &str,
 ) -> Result<()> {
-    let name = format!("netd-migrate.{volume}.held");
+    let name = holder_name(volume);
     let ask = async |path: String| found(Call::get(path).to::<Value>(dockerd).await);
     if ask(format!("/containers/{name}/json")).await?.is_some() {
         return Ok(());
@@ -111,9 +180,20 @@ pub(crate) async fn hold_volume(
             continue;
         };
         let paths = image["Config"]["Volumes"].as_object().into_iter().flatten();
-        let volume = json!({"Type": "volume", "Source": volume, "Target": "/netd-migrate", "VolumeOptions": {"NoCopy": true}});
-        let mounts = paths.map(|it| unused_mount(it.0)).chain([volume]);
-        let spec = never_started(text(&image["Id"]), Some(service), mounts);
+        let volume = json!({"Type": "volume", "Source": volume, "Target": "/netd-migrate", "ReadOnly": true, "VolumeOptions": {"NoCopy": true}});
+        let pause =
+            json!({"Type": "bind", "Source": PAUSE, "Target": "/netd-pause", "ReadOnly": true});
+        let pause = Path::new(PAUSE).exists().then_some(pause);
+        let mounts = paths
+            .map(|it| unused_mount(it.0))
+            .chain([volume])
+            .chain(pause);
+        let mut spec = never_started(text(&image["Id"]), Some(service), mounts);
+        spec["Entrypoint"] = json!(["/netd-pause", "-P"]);
+        spec["Healthcheck"] = json!({"Test": ["NONE"]});
+        spec["User"] = json!("65534:65534");
+        spec["HostConfig"]["LogConfig"] = json!({"Type": "none"});
+        spec["HostConfig"]["RestartPolicy"] = json!({"Name": "unless-stopped"});
         let call = Call::post(format!("/containers/create?name={name}"), spec);
         return call.to::<Value>(dockerd).await.map(drop);
     }

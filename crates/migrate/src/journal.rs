@@ -61,6 +61,9 @@ pub(crate) struct Journal {
     pub(crate) awaited: BTreeMap<String, usize>,
     /// Whether `finish` has ended the way back.
     pub(crate) is_final: bool,
+    /// From then on the volumes on devices. Prunes spare them, as those of dockerd do: only netd knows their options now.
+    #[serde(default)]
+    pub(crate) devices: BTreeSet<String>,
     /// From then on the IDs that nodes have had in the swarm, by those in netd.
     pub(crate) nodes: BTreeMap<String, String>,
 }
@@ -288,7 +291,7 @@ impl Journal {
         let labels = json!({
             JOURNAL_LABEL: is_open.to_string(),
             IN_SWARM_LABEL: Vec::from_iter(BTreeSet::from_iter(in_swarm)).join(","),
-            BORROWED_LABEL: Vec::from_iter(BTreeSet::from_iter(borrowed.map(|it| &*it.name))).join(","),
+            BORROWED_LABEL: Vec::from_iter(BTreeSet::from_iter(borrowed.map(|it| &it.name).chain(&self.devices).map(String::as_str))).join(","),
         });
         let spec = json!({"Name": format!("{JOURNAL_PREFIX}{}", self.number + 1), "Labels": labels, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
         Call::post("/configs/create", spec)

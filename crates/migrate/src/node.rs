@@ -20,7 +20,7 @@ use tokio::sync::Mutex;
 pub(crate) use self::facts::volumes;
 use crate::engine::Call;
 use crate::error::{Error, Result, found};
-use crate::holders::hold_volume;
+use crate::holders::{hold_volume, start_holder};
 use crate::objects::{Container, Volume, items, list, text};
 use crate::spec::MOVED;
 use crate::spellings::Spellings;
@@ -76,6 +76,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             is_served,
         } => json!(node.load(&id, name, replaces, is_served).await?),
         Step::Untag(name) => json!(node.untag(&name).await?),
+        Step::Hold { name, holder } => json!(node.hold(&name, holder).await?),
         Step::Take { from, to } => json!(node.take(&from, to).await?),
         Step::Give {
             name,
@@ -256,7 +257,7 @@ impl Daemons<'_> {
         let running: Vec<Container> = Call::get("/containers/json").to(&self.dockerd).await?;
         if let Some(user) = running
             .iter()
-            .find(|it| it.volumes().any(|it| it.name == name))
+            .find(|it| it.runs() && it.volumes().any(|it| it.name == name))
         {
             return Err(Error::blocked(format!(
                 "container {} of dockerd uses volume {name}: stop it",
@@ -280,6 +281,19 @@ impl Daemons<'_> {
             Some(volume) if volume.options.is_empty() => blocking(volume.mountpoint, rename).await,
             Some(_) | None => Ok(()),
         }
+    }
+
+    async fn hold(&self, name: &str, holder: Option<(String, String)>) -> Result<()> {
+        let volume = Call::get(format!("/volumes/{name}"));
+        // A prune spares volumes with options.
+        if let Some((service, image)) = holder
+            && found(volume.to::<Volume>(&self.dockerd).await)?
+                .is_some_and(|it| it.options.is_empty())
+        {
+            hold_volume(&self.dockerd, name, &service, &image).await?;
+            start_holder(&self.dockerd, name).await;
+        }
+        Ok(())
     }
 
     async fn take(&self, from: &str, to: String) -> Result<()> {
@@ -364,10 +378,10 @@ impl Daemons<'_> {
             .join("volumes")
             .join(name)
             .join("_data");
-        blocking(target.mountpoint, move |it| {
-            files::give(former.as_deref(), &own, it)
-        })
-        .await
+        let giving = move |it: &Path| files::give(former.as_deref(), &own, it);
+        let aside = blocking(target.mountpoint, giving).await?;
+        start_holder(&self.dockerd, name).await;
+        Ok(aside)
     }
 }
 

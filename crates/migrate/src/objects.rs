@@ -87,8 +87,10 @@ impl Container {
             .map_or(&self.id, |it| it.trim_start_matches('/'))
     }
 
+    /// A holder only waits.
     pub(crate) fn runs(&self) -> bool {
         ["running", "paused", "restarting"].contains(&&*self.state)
+            && !self.labels.contains_key(Self::HOLDER)
     }
 
     /// Whether it runs without a service, and has Docker's socket.

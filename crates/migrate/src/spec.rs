@@ -52,9 +52,17 @@ pub(crate) fn is_remote(spec: &Value, volume: &str) -> bool {
     })
 }
 
-/// Whether a return has left it only the node with this ID.
-pub(crate) fn is_pinned_to(spec: &Value, node: &str) -> bool {
-    spec["Labels"][PINS] == format!("node.id=={node}")
+/// Whether a return has left it only this node.
+pub(crate) fn is_pinned_to(spec: &Value, node: &Object) -> bool {
+    let pins = [
+        format!("node.id=={}", node.id),
+        format!("node.hostname=={}", hostname(node)),
+    ];
+    pins.iter().any(|it| spec["Labels"][PINS] == *it)
+}
+
+fn hostname(node: &Object) -> &str {
+    text(&node.description["Hostname"])
 }
 
 pub(crate) fn has_socket(spec: &Value) -> bool {
@@ -182,7 +190,7 @@ fn rename_label(spec: &mut Value, from: &str, to: &str) {
 fn pins<'a>(
     key: &str,
     wanted: &BTreeSet<String>,
-    all: impl Iterator<Item = (&'a String, &'a String)>,
+    all: impl Iterator<Item = (&'a String, &'a str)>,
 ) -> Vec<String> {
     let pin = |(name, value)| match (wanted.len(), wanted.contains(name)) {
         (1, true) => Some(format!("{key}=={value}")),
@@ -200,7 +208,7 @@ pub(crate) fn added_constraints(service: &Object, survey: &Survey, member: &Memb
         survey
             .machines
             .iter()
-            .map(|it| (&it.node.name, &it.node.name)),
+            .map(|it| (&it.node.name, &*it.node.name)),
     );
     all.retain(|pin| constraints(&service.spec).all(|it| translate_constraint(it, survey) != *pin));
     all
@@ -220,21 +228,22 @@ pub(crate) fn resume(spec: &mut Value, survey: &Survey, member: &Member) {
         nodes.clone_from(&member.nodes);
     }
     let stated = Vec::from_iter(constraints(spec).map(str::to_owned));
-    let mut added = pins(
-        "node.id",
-        &nodes,
-        survey
-            .members()
-            .map(|(it, machine)| (&machine.node.name, &it.id)),
-    );
-    // A name outlasts a node's leaving and joining again.
-    let is_by_name = |node: &Object| {
-        let pin = format!("node.hostname=={}", text(&node.description["Hostname"]));
-        stated.iter().any(|it| it.replace(' ', "") == pin)
+    // A name outlasts a node's leaving and joining again, but the swarm lets several have one.
+    let names = BTreeSet::from_iter(survey.nodes.iter().map(|it| hostname(it).to_lowercase()));
+    let is_by_name = names.len() == survey.nodes.len();
+    let key = if is_by_name {
+        "node.hostname"
+    } else {
+        "node.id"
     };
-    let named = survey.members().find(|it| is_by_name(it.0));
-    let is_stated = named.is_some_and(|it| nodes.iter().eq([&it.1.node.name]));
-    added.retain(|it| !is_stated && !stated.contains(it));
+    let values = survey.members().map(|(it, machine)| {
+        (
+            &machine.node.name,
+            if is_by_name { hostname(it) } else { &*it.id },
+        )
+    });
+    let mut added = pins(key, &nodes, values);
+    added.retain(|pin| stated.iter().all(|it| it.replace(' ', "") != *pin));
     set_label(
         spec,
         PINS,

@@ -48,6 +48,11 @@ pub(crate) enum Step {
     },
     /// Takes this name from an image that an earlier `Load` has copied.
     Untag(String),
+    /// Keeps a volume of dockerd from prunes; `holder` is as in `Give`.
+    Hold {
+        name: String,
+        holder: Option<(String, String)>,
+    },
     /// Moves the files of dockerd's volume `from` to netd's volume `to`.
     Take { from: String, to: String },
     /// Gives dockerd the volume `name`: that of netd, or else its own volume `former`. Returns the place of files that were in the way.

@@ -286,7 +286,7 @@ eventually grep -q "starting netd's tasks" progress
 kill -INT $!
 wait $! && fail 'an interrupted move has succeeded'
 migrate back single shipper --force >&2
-prints "*node.id==$(swarm node inspect -f '{{.ID}}' n2)*" swarm service inspect -f '{{.Spec.TaskTemplate.Placement.Constraints}}' single
+prints '*node.hostname==n2*' swarm service inspect -f '{{.Spec.TaskTemplate.Placement.Constraints}}' single
 swarm service rm single shipper >/dev/null
 swarm node update --label-rm disk n1 >/dev/null
 netctl node update --label-rm disk n1 >/dev/null
@@ -300,7 +300,7 @@ docker service scale -d pair=1 >/dev/null
 runs pair 1
 last=$(running pair '{{.Node}}')
 eventually migrate back pair --ignore pair
-prints "?node.id==$(swarm node inspect -f '{{.ID}}' "$last")?" swarm service inspect -f '{{.Spec.TaskTemplate.Placement.Constraints}}' pair
+prints "?node.hostname==$last?" swarm service inspect -f '{{.Spec.TaskTemplate.Placement.Constraints}}' pair
 swarm service rm pair >/dev/null
 
 # Replicas return to their copy, and not to the empty one of a reader.
@@ -365,7 +365,8 @@ start dump --mode replicated-job --constraint node.hostname==n1 --mount src=dump
 eventually ls swarm/n1/volumes/dumps/_data/file
 eventually migrate move dump
 migrate back dump >&2
-refuses 'volume is in use' swarm volume rm dumps
+swarm system prune --volumes -f >/dev/null
+ls swarm/n1/volumes/dumps/_data/file >&2
 swarm service rm dump >/dev/null
 
 # A return would cut off a sender of the node.

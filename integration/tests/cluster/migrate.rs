@@ -67,7 +67,10 @@ fn a_shop_moves_returns_and_moves_with_every_sale_although_netctl_is_killed() ->
     );
     ensure!(lab.migrate("status")?.contains("has ended") && lab.migrate("back shop").is_err());
     ensure!(lab.dockerd("n1", &["node", "ls"]).is_err() && shop::apples(&lab)? == stock);
-    super::run_in(&lab, "$netctl volume inspect spare | grep /srv/spare")?;
+    super::run_in(
+        &lab,
+        "DOCKER_API_VERSION=1.41 docker -H unix://n1.sock volume prune -f; $netctl volume inspect spare | grep /srv/spare",
+    )?;
     let twin = "($netctl service create -d --name twin --mount src=left,dst=/data --image 127.0.0.1:1/web 2>&1 || true) | grep 'left has not moved'";
     super::run_in(&lab, twin)?;
     super::run_in(

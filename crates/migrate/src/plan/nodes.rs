@@ -208,7 +208,7 @@ fn differences(group: &Group) -> Vec<String> {
         ),
         (
             !group.volumes().is_empty(),
-            "volumes leave dockerd's directory for netd's state directory: point the host's backups there, and pause jobs that prune dockerd's containers",
+            "volumes leave dockerd's directory for netd's state directory: point the host's backups there, and pause jobs that prune dockerd's containers on nodes without catatonit",
         ),
     ];
     let due = all

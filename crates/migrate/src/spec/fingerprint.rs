@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use model::spec::{Capabilities, ServiceSpec};
+use model::spec::{Capabilities, ServiceSpec, clean_path};
 use model::steering::Handover;
 use serde_json::{Value, json};
 
@@ -49,7 +49,7 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
     placement["Platforms"] = Value::Null;
     let compact = items(&placement["Constraints"])
         .iter()
-        .map(|it| text(it).replace(' ', ""));
+        .map(|it| text(it).replace(' ', "").to_lowercase());
     placement["Constraints"] = json!(BTreeSet::from_iter(compact));
     let task = &spec["TaskTemplate"];
     let mut parts = json!([
@@ -79,6 +79,7 @@ fn normalise_container(container: &mut Value) {
         // A move states the volumes of the image, and a deploy does not.
         mounts.retain(|it| it["Type"] != "volume" || !text(&it["Source"]).is_empty());
         for mount in mounts {
+            mount["Target"] = json!(clean_path(text(&mount["Target"])));
             mount["BindOptions"]["CreateMountpoint"] = Value::Null;
             // netd has only the driver `local`.
             mount["VolumeOptions"]["DriverConfig"]["Name"] = Value::Null;

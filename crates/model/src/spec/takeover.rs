@@ -8,7 +8,7 @@ use super::ServiceSpec;
 pub const JOURNAL_LABEL: &str = "netd.migrate.is-open";
 /// Its label with the [`SwarmClaim`]s at the time of writing, separated by commas.
 pub const IN_SWARM_LABEL: &str = "netd.migrate.in-swarm";
-/// Its label with the names of the volumes that a return needs, separated by commas. Prunes spare them.
+/// Its label with the names of the volumes that a return needs, or that were on devices, separated by commas. Prunes spare them.
 pub const BORROWED_LABEL: &str = "netd.migrate.borrowed";
 /// The label of a service of a takeover: `false` from its creation, and `true` once its move has ended.
 pub const MOVED_LABEL: &str = "moved-from-swarm";

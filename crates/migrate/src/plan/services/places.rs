@@ -37,7 +37,7 @@ impl<'a> Check<'a> {
         let places = self.allowed().filter(|(theirs, machine)| {
             machine.facts.volumes.iter().any(has_data)
                 || is_local(machine)
-                || spec::is_pinned_to(spec, &theirs.id)
+                || spec::is_pinned_to(spec, theirs)
         });
         let places = BTreeSet::from_iter(places.map(|it| &it.1.node.name));
         if places.len() > 1 && !has_volumes_by_slot(spec) {
