@@ -71,6 +71,15 @@ impl Migration {
                 }
                 self.check_unchanged(group).await?;
                 self.undo(&mut journal, group).await?;
+        for it in self.netd.cluster_volumes().await? {
+            if it.options.is_empty() && group.volumes().iter().any(|copy| copy.name == it.name) {
+                (self.report)(format!(
+                    "{}: a copy of {} that no task has had stays in netd: see `netctl volume export`",
+                    it.node.unwrap_or_default(),
+                    it.name
+                ));
+            }
+        }
                 (self.report)(format!("{}: runs in the swarm", group.name()));
                 refuse(idle_copies(group, &self.survey().await?))?;
             }
@@ -252,15 +261,6 @@ impl Migration {
             if let Ok(machine) = survey.machine(copy.node.as_deref().unwrap_or_default()) {
                 self.on::<()>(&machine.node, Step::RemoveEmpty(copy.name.clone()))
                     .await?;
-            }
-        }
-        for it in self.netd.cluster_volumes().await? {
-            if it.options.is_empty() && group.volumes().iter().any(|copy| copy.name == it.name) {
-                (self.report)(format!(
-                    "{}: a copy of {} that no task has had stays in netd: see `netctl volume export`",
-                    it.node.unwrap_or_default(),
-                    it.name
-                ));
             }
         }
         for (machine, volume) in other_copies(group, survey).filter(|it| it.1.is_device()) {

@@ -127,6 +127,7 @@ impl Migration {
         refuse(remarks.blockers.into_iter().collect())?;
         self.park_for_good(survey, group).await?;
         self.add_guards(group).await?;
+        self.end_holds(survey, group).await?;
         (self.report)(format!("{}: has moved before", group.name()));
         Ok(())
     }
@@ -182,6 +183,7 @@ impl Migration {
                     self.check_room(Side::Netd, &now, group, &mut remarks)
                         .await?;
                     refuse(remarks.blockers.into_iter().collect())?;
+                    self.hold_volumes(&now, group).await?;
                 }
                 journal.enter(&self.netd, group, Phase::Switching).await?;
                 self.switch(journal, &now, group).await
@@ -264,6 +266,7 @@ impl Migration {
             self.restart(journal, survey, group).await?;
             // netd's tasks are healthy, so this is no reason to return.
             guarded = self.add_guards(group).await;
+            guarded = guarded.and(self.end_holds(survey, group).await);
             self.declare_devices(other_copies(group, survey)).await?;
         } else {
             self.await_tasks(Side::Netd, group).await?;
@@ -322,9 +325,6 @@ impl Migration {
         survey: &Survey,
         group: &mut Group,
     ) -> Result<()> {
-        if !group.has_taken {
-            self.hold_volumes(survey, group).await?;
-        }
         (self.report)(format!("{}: stopping the swarm's tasks", group.name()));
         self.park(survey, group).await?;
         let services = self.services(Side::Netd, group).await?;
@@ -370,7 +370,6 @@ impl Migration {
         // The wait may be interrupted. Both steps come again at the end, and a missing guard is an error only there.
         self.park_for_good(survey, group).await?;
         let _ = self.add_guards(group).await;
-        self.end_holds(survey, group).await?;
         self.await_health(survey, group).await?;
         self.until(async || self.idle_volumes(group).await).await
     }

@@ -3,10 +3,11 @@
 //! `system prune` first removes stopped containers, so the holder of a volume's only copy runs a program that waits.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use api::Client;
 use futures_util::future::try_join_all;
+use model::spec::clean_path;
 use serde_json::{Value, json};
 
 use crate::engine::Call;
@@ -94,13 +95,13 @@ impl Migration {
         Ok(())
     }
 
-    /// Removes the holders, without their volumes. One stays if no task has its returned files, as with a job.
+    /// Removes the holders, without their volumes. One stays if no running task has its returned files, as with a job.
     pub(crate) async fn release_volumes(&self, group: &Group) -> Result<()> {
         let volumes = group.volumes();
         for machine in self.machines().await? {
             let all = &machine.facts.containers;
             let is_exposed = |mount: &MountPoint| {
-                let mut tasks = all.iter().filter(|it| it.service().is_some());
+                let mut tasks = all.iter().filter(|it| it.service().is_some() && it.runs());
                 volumes
                     .iter()
                     .any(|it| it.name == mount.name && it.node == machine.node.name)
@@ -111,8 +112,21 @@ impl Migration {
                 it.labels
                     .get(Container::HOLDER)
                     .is_some_and(|id| group.has(id))
-                    && !it.volumes().any(is_exposed)
             }) {
+                if let Some(volume) = holder.volumes().find(|it| is_exposed(it)) {
+                    let limit = if holder.state == "running" {
+                        ""
+                    } else {
+                        ", though not from `system prune`"
+                    };
+                    (self.report)(format!(
+                        "{}: no task has volume {}, so the container {} keeps it from prunes{limit}: `docker rm -f` ends that",
+                        machine.node.name,
+                        volume.name,
+                        holder.name()
+                    ));
+                    continue;
+                }
                 found(
                     self.dockerd::<Value>(
                         &machine.node,
@@ -157,9 +171,7 @@ pub(crate) async fn start_holder(dockerd: &Client, volume: &str) {
         format!("/containers/{}/start", holder_name(volume)),
         Value::Null,
     );
-    if Path::new(PAUSE).exists() {
-        let _ = start.to::<Value>(dockerd).await;
-    }
+    let _ = start.to::<Value>(dockerd).await;
 }
 
 /// Creates the holder of a volume, with the service's image or else with any.
@@ -180,22 +192,26 @@ pub(crate) async fn hold_volume(
             continue;
         };
         let paths = image["Config"]["Volumes"].as_object().into_iter().flatten();
+        let paths = BTreeSet::from_iter(paths.map(|it| clean_path(it.0)));
         let volume = json!({"Type": "volume", "Source": volume, "Target": "/netd-migrate", "ReadOnly": true, "VolumeOptions": {"NoCopy": true}});
+        let mounts = Vec::from_iter(paths.iter().map(|it| unused_mount(it)).chain([volume]));
+        let create = async |mounts: Vec<Value>| {
+            let mut spec = never_started(text(&image["Id"]), Some(service), mounts.into_iter());
+            spec["Entrypoint"] = json!(["/netd-pause", "-P"]);
+            spec["Healthcheck"] = json!({"Test": ["NONE"]});
+            spec["User"] = json!("65534:65534");
+            spec["HostConfig"]["LogConfig"] = json!({"Type": "none"});
+            spec["HostConfig"]["RestartPolicy"] = json!({"Name": "unless-stopped"});
+            let call = Call::post(format!("/containers/create?name={name}"), spec);
+            call.to::<Value>(dockerd).await.map(drop)
+        };
         let pause =
             json!({"Type": "bind", "Source": PAUSE, "Target": "/netd-pause", "ReadOnly": true});
-        let pause = Path::new(PAUSE).exists().then_some(pause);
-        let mounts = paths
-            .map(|it| unused_mount(it.0))
-            .chain([volume])
-            .chain(pause);
-        let mut spec = never_started(text(&image["Id"]), Some(service), mounts);
-        spec["Entrypoint"] = json!(["/netd-pause", "-P"]);
-        spec["Healthcheck"] = json!({"Test": ["NONE"]});
-        spec["User"] = json!("65534:65534");
-        spec["HostConfig"]["LogConfig"] = json!({"Type": "none"});
-        spec["HostConfig"]["RestartPolicy"] = json!({"Name": "unless-stopped"});
-        let call = Call::post(format!("/containers/create?name={name}"), spec);
-        return call.to::<Value>(dockerd).await.map(drop);
+        // dockerd refuses the bind if it does not see that file.
+        return match create([mounts.clone(), vec![pause]].concat()).await {
+            Err(Error::Refused { .. }) => create(mounts).await,
+            created => created,
+        };
     }
     Err(Error::blocked(format!(
         "dockerd has no image for a container that keeps volume {volume} from prunes: pull or load {image}"

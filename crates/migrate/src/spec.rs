@@ -229,8 +229,14 @@ pub(crate) fn resume(spec: &mut Value, survey: &Survey, member: &Member) {
     }
     let stated = Vec::from_iter(constraints(spec).map(str::to_owned));
     // A name outlasts a node's leaving and joining again, but the swarm lets several have one.
-    let names = BTreeSet::from_iter(survey.nodes.iter().map(|it| hostname(it).to_lowercase()));
-    let is_by_name = names.len() == survey.nodes.len();
+    let is_unique = |node: &Object| {
+        let mut others = survey
+            .nodes
+            .iter()
+            .filter(|it| it.id != node.id && it.status["State"] == "ready");
+        others.all(|it| !hostname(it).eq_ignore_ascii_case(hostname(node)))
+    };
+    let is_by_name = survey.members().all(|it| is_unique(it.0));
     let key = if is_by_name {
         "node.hostname"
     } else {
