@@ -92,7 +92,6 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
         node.netd.images().await?,
     );
     let networks: Vec<Value> = Call::get("/networks").to(&node.dockerd).await?;
-    let bridges = networks.iter().flat_map(bridge_addresses).collect();
     let gateway = networks.iter().find(|it| it["Name"] == "docker_gwbridge");
     let missing = images
         .iter()
@@ -110,8 +109,8 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
             })
             .collect(),
         restrictions: restrictions(&info, &settings, gateway.unwrap_or(&Value::Null)),
-        routing: routing::restrictions(&bridges).await,
-        bridges,
+        routing: routing::restrictions().await,
+        bridges: networks.iter().flat_map(bridge_addresses).collect(),
         defaults: defaults(&info, &settings, &host.log_driver, host.runtime.as_deref()),
         servers: containers::servers(),
         senders: containers::senders(),

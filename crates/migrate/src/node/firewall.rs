@@ -52,7 +52,7 @@ fn read(rules: &str) -> BTreeSet<String> {
             || table.starts_with("docker")
             || chain == "FORWARD" && is_policy
             || is_of_dockerd(chain, &words);
-        if refuses && !is_condition && !is_of_daemon && !chain.eq_ignore_ascii_case("output") {
+        if refuses && !is_condition && !is_of_daemon {
             found.insert(chain.to_owned());
         }
     }
@@ -77,7 +77,7 @@ fn is_of_dockerd(chain: &str, words: &[&str]) -> bool {
                 && is_bridge(name)
                 && words.iter().any(|it| it.starts_with('!'))
         }
-        ("INPUT", _) => words
+        ("INPUT" | "OUTPUT", _) => words
             .windows(2)
             .any(|it| it[0].ends_with("dport") && it[1] == "4789"),
         _ => ISOLATION.iter().any(|it| chain.starts_with(it)),
@@ -100,6 +100,7 @@ mod tests {
             "-A FORWARD -i eth0 -o docker0 -j DROP",
             "-A FORWARD -s 192.0.2.9/32 ! -i docker0 -o docker0 -j DROP",
             "-A INPUT -i docker0 -j DROP",
+            "-A OUTPUT -m owner --uid-owner 65534 -j REJECT",
             "-A PREROUTING -p tcp -m tcp --dport 81 -j REDIRECT --to-ports 80",
         ] {
             assert_eq!(read(rule).len(), 1, "{rule}");

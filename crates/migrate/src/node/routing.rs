@@ -1,35 +1,35 @@
 //! Finds the operator's routes, routing rules and IPsec policies that restrict dockerd's containers, and would not restrict netd's.
 
-use std::collections::BTreeSet;
-use std::net::IpAddr;
-
-use ipnetwork::IpNetwork;
 use tokio::process::Command;
 
 const REFUSALS: [&str; 3] = ["blackhole", "prohibit", "unreachable"];
 /// That of the blackhole route beneath netd's encrypted tunnel.
 const OWN_METRIC: &str = "4294967295";
+/// That of netd's routing rules.
+const OWN_PROTOCOL: &str = "110";
 /// The mark of the policies of the swarm's encrypted networks.
 const OVERLAY_MARK: &str = "0xd0c4e3";
 
-type Test<'a> = &'a (dyn Fn(&str) -> bool + Sync);
+type Test = fn(&str) -> bool;
 
-/// The first entry of each kind, as `ip` prints it. `bridges` are the node's addresses on dockerd's bridges.
-pub(super) async fn restrictions(bridges: &BTreeSet<IpAddr>) -> Vec<String> {
-    let is_rule = |line: &str| is_restricting_rule(line, bridges);
-    let kinds: [(&str, Test<'_>); 5] = [
-        ("-4 route show table all", &is_refusing_route),
-        ("-6 route show table all", &is_refusing_route),
-        ("-4 rule", &is_rule),
-        ("-6 rule", &is_rule),
-        ("xfrm policy", &is_required_policy),
+/// The first entry of each kind, as iproute2 prints it.
+pub(super) async fn restrictions() -> Vec<String> {
+    let kinds: [(&str, &str, Test); 6] = [
+        ("ip", "-4 route show table all", is_refusing_route),
+        ("ip", "-6 route show table all", is_refusing_route),
+        ("ip", "-4 rule", is_added_rule),
+        ("ip", "-6 rule", is_added_rule),
+        ("ip", "xfrm policy", is_required_policy),
+        ("tc", "qdisc", |it| it.starts_with("qdisc ingress")),
     ];
     let mut found = Vec::new();
-    for (args, restricts) in kinds {
-        let mut listing = Command::new("ip");
+    for (program, args, restricts) in kinds {
+        let mut listing = Command::new(program);
         // A kernel without IPv6 or IPsec makes it fail, and has no such entries.
         let Ok(output) = listing.arg("-oneline").args(args.split(' ')).output().await else {
-            return vec!["any that it has, which only the missing `ip` shows".to_owned()];
+            return vec![format!(
+                "any that it has, which only the missing `{program}` shows"
+            )];
         };
         let lines = String::from_utf8_lossy(&output.stdout).replace('\\', "");
         let first = lines.lines().find(|it| restricts(it));
@@ -48,17 +48,13 @@ fn is_refusing_route(line: &str) -> bool {
             .any(|it| words.contains(it))
 }
 
-/// One for the subnets or bridges of dockerd, or one that refuses. Those for marks belong to other programs.
-fn is_restricting_rule(line: &str, bridges: &BTreeSet<IpAddr>) -> bool {
-    let words = Vec::from_iter(line.split_whitespace());
-    let names_dockerd = words.windows(2).any(|pair| match pair {
-        ["from", source] => source
-            .parse::<IpNetwork>()
-            .is_ok_and(|it| bridges.iter().any(|own| it.contains(*own))),
-        ["iif", name] => name.starts_with("docker"),
-        _ => false,
-    });
-    names_dockerd || REFUSALS.iter().any(|it| words.contains(it)) && !words.contains(&"fwmark")
+/// Any may select by the addresses, the interfaces or the marks of dockerd's containers, or lead to a table without a way out.
+fn is_added_rule(line: &str) -> bool {
+    match Vec::from_iter(line.split_whitespace())[..] {
+        [_, "from", "all", "lookup", "local" | "main" | "default"] => false,
+        [.., "proto", protocol] => protocol != OWN_PROTOCOL,
+        _ => true,
+    }
 }
 
 fn is_required_policy(line: &str) -> bool {
@@ -78,17 +74,13 @@ mod tests {
             "blackhole fd00::/64 proto 110 metric 4294967295",
         ];
         assert_eq!(routes.map(is_refusing_route), [true, false, false, false]);
-        let bridges = [IpAddr::from([172, 18, 0, 1])].into();
         let rules = [
-            "9: from 172.16.0.0/12 lookup vpn",
-            "9: from all to 192.0.2.9 prohibit",
-            "9: from 192.0.2.1 lookup second",
-            "9: from all fwmark 0x80000/0xff0000 unreachable",
+            "9: from all fwmark 0x1 lookup vpn",
+            "9: from all to 192.0.2.9 lookup 100",
+            "9: from 10.0.0.0/24 lookup 1000 proto 110",
+            "32766: from all lookup main",
         ];
-        assert_eq!(
-            rules.map(|it| is_restricting_rule(it, &bridges)),
-            [true, true, false, false]
-        );
+        assert_eq!(rules.map(is_added_rule), [true, true, false, false]);
         let policies = [
             "dir out tmpl proto esp",
             "dir out mark 0xd0c4e3/0xffffffff tmpl proto esp",

@@ -240,7 +240,7 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
         remarks.object(options, "chains", format!("{node}: the firewall refuses or translates packets in {}, and no rule holds for netd's published ports, nor one about dockerd's bridges or subnets for the outbound traffic of its tasks: see the labels netd.ports.from and netd.allow.to", list(&facts.chains)));
     }
     if !facts.routing.is_empty() && waiting().next().is_some() {
-        remarks.object(options, "routes", format!("{node}: bans by routes and IPsec policies do not hold for netd's published ports, nor routing rules about dockerd's subnets for its tasks, such as {}: see the labels netd.ports.from and netd.allow.to", list(&facts.routing)));
+        remarks.object(options, "routes", format!("{node}: it has routes, routing rules, IPsec policies or filters such as {}, and netd's published ports and tasks may get past their restrictions: see the labels netd.ports.from and netd.allow.to", list(&facts.routing)));
     }
     if facts.has_linked_volumes
         && waiting()
