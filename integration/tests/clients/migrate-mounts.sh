@@ -146,6 +146,19 @@ refuses 'lacks ledger' migrate back ledger idle --stop-order idle
 migrate back ledger idle --ignore backups >&2
 prints 'last last' sorted cat swarm/n1/volumes/ledger/_data/rows
 
+# A prune between the stop of a task and the move of its volume deletes nothing.
+start slow --stop-signal TERM --stop-grace-period 5s --mount src=slow,dst=/data web:1 sleep 999
+eventually in_swarm slow touch /data/file
+eventually prints 1/1 swarm service ls -f name=slow --format '{{.Replicas}}'
+"$PROGRAMS/netctl" --socket n1.sock migrate move slow 2>progress &
+eventually prints 0 swarm service inspect -f '{{.Spec.Mode.Replicated.Replicas}}' slow
+kill -KILL $!
+eventually prints '' swarm ps -q -f name=slow.1
+swarm system prune --volumes -f >/dev/null
+migrate move slow --force >&2
+inside slow ls /data/file >&2
+prints '' swarm ps -q -f label=netd.migrate.holds
+
 # The swarm enforces no list that it stores, and knows no encryption of a whole cluster.
 swarm network create -d overlay -o netd.allow.from=api listed >/dev/null
 start guarded --network listed --endpoint-mode dnsrr web:1
