@@ -13,7 +13,7 @@ use model::steering::Handover;
 
 use crate::data::{idle_copies, other_copies};
 use crate::error::{Result, found, obstacles, refuse};
-use crate::holders::holder_of;
+use crate::holders::user_of;
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::service_of_task;
 use crate::plan::{groups, select};
@@ -225,7 +225,6 @@ impl Migration {
                 node, source, name, ..
             } = copy;
             let machine = survey.machine(node)?;
-            let holder = holder_of(copy, group, survey);
             // A task that has ended is a user until it is cleaned up.
             self.until(async || {
                 if let Some(path) = self
@@ -234,7 +233,7 @@ impl Migration {
                         Step::Give {
                             name: name.clone(),
                             former: Some(source.clone()),
-                            holder: holder.clone(),
+                            service: user_of(copy, group),
                         },
                     )
                     .await?

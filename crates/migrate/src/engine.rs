@@ -48,6 +48,13 @@ impl Call {
         }
     }
 
+    pub(crate) fn post_nothing(path: impl Into<String>) -> Self {
+        Self {
+            body: None,
+            ..Self::post(path, Value::Null)
+        }
+    }
+
     pub(crate) fn delete(path: impl Into<String>) -> Self {
         Self {
             method: "DELETE".to_owned(),

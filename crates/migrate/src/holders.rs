@@ -13,13 +13,14 @@ use serde_json::{Value, json};
 use crate::engine::Call;
 use crate::error::{Error, Result, found};
 use crate::journal::{Group, VolumeCopy};
-use crate::objects::{Container, MountPoint, Object, is_unnamed, text};
+use crate::objects::{Container, MountPoint, Object, is_unnamed};
 use crate::session::Migration;
-use crate::spec;
 use crate::step::Step;
 use crate::survey::{Machine, Survey};
 
-/// A static program that can wait in any image. The package recommends it.
+/// It has no files, and unlike the images of services no volumes or labels.
+const EMPTY_IMAGE: &str = "netd-migrate-holder";
+/// A static program that can wait in that image. The package recommends it.
 const PAUSE: &str = "/usr/bin/catatonit";
 
 impl Migration {
@@ -74,7 +75,7 @@ impl Migration {
         let hold = async |copy: &VolumeCopy| {
             let step = Step::Hold {
                 name: copy.source.clone(),
-                holder: holder_of(copy, group, survey),
+                service: user_of(copy, group),
             };
             self.on::<()>(&survey.machine(&copy.node)?.node, step).await
         };
@@ -140,21 +141,11 @@ impl Migration {
     }
 }
 
-/// The ID of a service with a volume, and an image for its holder.
-pub(crate) fn holder_of(
-    copy: &VolumeCopy,
-    group: &Group,
-    survey: &Survey,
-) -> Option<(String, String)> {
-    let mut users = group
-        .services
-        .values()
-        .filter(|it| it.volumes.contains(copy));
-    users.find_map(|member| {
-        let stated = text(&spec::container(&survey.service(&member.id)?.spec)["Image"]);
-        let image = member.image_id.as_deref().unwrap_or(stated);
-        Some((member.id.clone(), image.to_owned()))
-    })
+/// The ID of a service with a volume.
+pub(crate) fn user_of(copy: &VolumeCopy, group: &Group) -> Option<String> {
+    let mut all = group.services.values();
+    all.find(|it| it.volumes.contains(copy))
+        .map(|it| it.id.clone())
 }
 
 /// Without the volume's name: scripts find tasks by `docker ps --filter name=`.
@@ -167,55 +158,37 @@ fn holder_name(volume: &str) -> String {
 
 /// One that cannot start still holds its volume against all but a prune of containers.
 pub(crate) async fn start_holder(dockerd: &Client, volume: &str) {
-    let start = Call::post(
-        format!("/containers/{}/start", holder_name(volume)),
-        Value::Null,
-    );
+    let start = Call::post_nothing(format!("/containers/{}/start", holder_name(volume)));
     let _ = start.to::<Value>(dockerd).await;
 }
 
-/// Creates the holder of a volume, with the service's image or else with any.
-pub(crate) async fn hold_volume(
-    dockerd: &Client,
-    volume: &str,
-    service: &String,
-    image: &str,
-) -> Result<()> {
+/// Creates the holder of a volume, unless it exists.
+pub(crate) async fn hold_volume(dockerd: &Client, volume: &str, service: &String) -> Result<()> {
     let name = holder_name(volume);
     let ask = async |path: String| found(Call::get(path).to::<Value>(dockerd).await);
     if ask(format!("/containers/{name}/json")).await?.is_some() {
         return Ok(());
     }
-    let all: Vec<Value> = Call::get("/images/json").to(dockerd).await?;
-    for image in all.iter().map(|it| text(&it["Id"])).chain([image]).rev() {
-        let Some(image) = ask(format!("/images/{image}/json")).await? else {
-            continue;
-        };
-        let paths = image["Config"]["Volumes"].as_object().into_iter().flatten();
-        let paths = BTreeSet::from_iter(paths.map(|it| clean_path(it.0)));
-        let volume = json!({"Type": "volume", "Source": volume, "Target": "/netd-migrate", "ReadOnly": true, "VolumeOptions": {"NoCopy": true}});
-        let mounts = Vec::from_iter(paths.iter().map(|it| unused_mount(it)).chain([volume]));
-        let create = async |mounts: Vec<Value>| {
-            let mut spec = never_started(text(&image["Id"]), Some(service), mounts.into_iter());
-            spec["Entrypoint"] = json!(["/netd-pause", "-P"]);
-            spec["Healthcheck"] = json!({"Test": ["NONE"]});
-            spec["User"] = json!("65534:65534");
-            spec["HostConfig"]["LogConfig"] = json!({"Type": "none"});
-            spec["HostConfig"]["RestartPolicy"] = json!({"Name": "unless-stopped"});
-            let call = Call::post(format!("/containers/create?name={name}"), spec);
-            call.to::<Value>(dockerd).await.map(drop)
-        };
-        let pause =
-            json!({"Type": "bind", "Source": PAUSE, "Target": "/netd-pause", "ReadOnly": true});
-        // dockerd refuses the bind if it does not see that file.
-        return match create([mounts.clone(), vec![pause]].concat()).await {
-            Err(Error::Refused { .. }) => create(mounts).await,
-            created => created,
-        };
+    if ask(format!("/images/{EMPTY_IMAGE}/json")).await?.is_none() {
+        let import = Call::post_nothing(format!("/images/create?fromSrc=-&repo={EMPTY_IMAGE}"));
+        import.to::<Value>(dockerd).await?;
     }
-    Err(Error::blocked(format!(
-        "dockerd has no image for a container that keeps volume {volume} from prunes: pull or load {image}"
-    )))
+    let create = async |mounts: Vec<Value>| {
+        let mut spec = never_started(EMPTY_IMAGE, Some(service), mounts.into_iter());
+        spec["Entrypoint"] = json!(["/pause", "-P"]);
+        spec["User"] = json!("65534:65534");
+        spec["HostConfig"]["LogConfig"] = json!({"Type": "none"});
+        spec["HostConfig"]["RestartPolicy"] = json!({"Name": "unless-stopped"});
+        let call = Call::post(format!("/containers/create?name={name}"), spec);
+        call.to::<Value>(dockerd).await.map(drop)
+    };
+    let volume = json!({"Type": "volume", "Source": volume, "Target": "/volume", "ReadOnly": true, "VolumeOptions": {"NoCopy": true}});
+    let pause = json!({"Type": "bind", "Source": PAUSE, "Target": "/pause", "ReadOnly": true});
+    // dockerd refuses the bind if it does not see that file.
+    match create(vec![volume.clone(), pause]).await {
+        Err(Error::Refused { .. }) => create(vec![volume]).await,
+        created => created,
+    }
 }
 
 /// A holder with the image and some volumes of a task.
@@ -225,15 +198,15 @@ fn holder(task: &Container, volumes: &[&MountPoint]) -> Value {
             .iter()
             .any(|kept| kept.destination == it.destination)
         {
-            json!({"Type": "volume", "Source": it.name, "Target": it.destination, "VolumeOptions": {"NoCopy": true}})
+            json!({"Type": "volume", "Source": it.name, "Target": clean_path(&it.destination), "VolumeOptions": {"NoCopy": true}})
         } else {
-            unused_mount(&it.destination)
+            unused_mount(&clean_path(&it.destination))
         }
     };
     never_started(
         &task.image_id,
         task.service(),
-        task.mounts.iter().map(mount),
+        task.visible_mounts().map(mount),
     )
 }
 

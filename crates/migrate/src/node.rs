@@ -76,13 +76,13 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             is_served,
         } => json!(node.load(&id, name, replaces, is_served).await?),
         Step::Untag(name) => json!(node.untag(&name).await?),
-        Step::Hold { name, holder } => json!(node.hold(&name, holder).await?),
+        Step::Hold { name, service } => json!(node.hold(&name, service).await?),
         Step::Take { from, to } => json!(node.take(&from, to).await?),
         Step::Give {
             name,
             former,
-            holder,
-        } => json!(node.give(&name, former, holder).await?),
+            service,
+        } => json!(node.give(&name, former, service).await?),
         Step::Shortage(names) => {
             let own = netd.host().await?.state_dir.join("volumes");
             let own = Vec::from_iter(names.iter().map(|it| own.join(it).join("_data")));
@@ -283,14 +283,14 @@ impl Daemons<'_> {
         }
     }
 
-    async fn hold(&self, name: &str, holder: Option<(String, String)>) -> Result<()> {
+    async fn hold(&self, name: &str, service: Option<String>) -> Result<()> {
         let volume = Call::get(format!("/volumes/{name}"));
         // A prune spares volumes with options.
-        if let Some((service, image)) = holder
+        if let Some(service) = service
             && found(volume.to::<Volume>(&self.dockerd).await)?
                 .is_some_and(|it| it.options.is_empty())
         {
-            hold_volume(&self.dockerd, name, &service, &image).await?;
+            hold_volume(&self.dockerd, name, &service).await?;
             start_holder(&self.dockerd, name).await;
         }
         Ok(())
@@ -336,7 +336,7 @@ impl Daemons<'_> {
         &self,
         name: &str,
         former: Option<String>,
-        holder: Option<(String, String)>,
+        service: Option<String>,
     ) -> Result<Option<PathBuf>> {
         let _moving = MOVING.lock().await;
         let own = found(self.netd.volume(name).await)?;
@@ -367,8 +367,8 @@ impl Daemons<'_> {
         if !target.options.is_empty() {
             return Ok(None);
         }
-        if let Some((service, image)) = holder {
-            hold_volume(&self.dockerd, name, &service, &image).await?;
+        if let Some(service) = service {
+            hold_volume(&self.dockerd, name, &service).await?;
         }
         let own = self
             .netd

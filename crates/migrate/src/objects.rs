@@ -77,8 +77,10 @@ impl Container {
     /// The label of a container that keeps the image or the volumes of a task, with the ID of the task's service.
     pub(crate) const HOLDER: &str = "netd.migrate.holds";
 
+    /// A holder may have the label from an image that was committed from a task.
     pub(crate) fn service(&self) -> Option<&String> {
-        self.labels.get("com.docker.swarm.service.id")
+        let id = self.labels.get("com.docker.swarm.service.id");
+        id.filter(|_| !self.labels.contains_key(Self::HOLDER))
     }
 
     pub(crate) fn name(&self) -> &str {

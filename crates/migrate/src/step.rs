@@ -48,10 +48,10 @@ pub(crate) enum Step {
     },
     /// Takes this name from an image that an earlier `Load` has copied.
     Untag(String),
-    /// Keeps a volume of dockerd from prunes; `holder` is as in `Give`.
+    /// Keeps a volume of dockerd from prunes; `service` is as in `Give`.
     Hold {
         name: String,
-        holder: Option<(String, String)>,
+        service: Option<String>,
     },
     /// Moves the files of dockerd's volume `from` to netd's volume `to`.
     Take { from: String, to: String },
@@ -59,8 +59,8 @@ pub(crate) enum Step {
     Give {
         name: String,
         former: Option<String>,
-        /// The service whose holder keeps it from prunes, by its ID, and an image for that.
-        holder: Option<(String, String)>,
+        /// The service whose holder keeps it from prunes, by its ID.
+        service: Option<String>,
     },
     /// Returns the needs of these volumes of netd, if dockerd has no room for them.
     Shortage(Vec<String>),

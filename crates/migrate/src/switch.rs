@@ -152,6 +152,10 @@ impl Migration {
         );
         let lack = group.services.iter().filter_map(|(name, member)| {
             let service = services.iter().find(|it| it.name() == name);
+            // The operator has removed it.
+            if service.is_none() && matches!(side, Side::Swarm(_)) {
+                return None;
+            }
             let (id, replicas) = (
                 service.map(|it| &it.id),
                 service.and_then(|it| spec::replicas(&it.spec)),

@@ -146,8 +146,9 @@ refuses 'lacks ledger' migrate back ledger idle --stop-order idle
 migrate back ledger idle --ignore backups >&2
 prints 'last last' sorted cat swarm/n1/volumes/ledger/_data/rows
 
-# A prune between the stop of a task and the move of its volume deletes nothing.
-start slow --stop-signal TERM --stop-grace-period 5s --mount src=slow,dst=/data web:1 sleep 999
+# A prune between the stop of a task and the move of its volume deletes nothing. The image is that of a task, with its labels.
+swarm commit --change 'VOLUME /data/' --change 'CMD ["sleep", "999"]' "$(swarm ps -q -f name=store.1)" slow:1 >/dev/null
+start slow --stop-signal TERM --stop-grace-period 5s --mount src=slow,dst=/data slow:1
 eventually in_swarm slow touch /data/file
 eventually prints 1/1 swarm service ls -f name=slow --format '{{.Replicas}}'
 "$PROGRAMS/netctl" --socket n1.sock migrate move slow 2>progress &
