@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use api::Client;
+use api::cluster::Node;
 use futures_util::future::try_join_all;
 use model::spec::clean_path;
 use serde_json::{Value, json};
@@ -15,6 +16,7 @@ use crate::error::{Error, Result, found};
 use crate::journal::{Group, VolumeCopy};
 use crate::objects::{Container, MountPoint, Object, is_unnamed};
 use crate::session::Migration;
+use crate::spec;
 use crate::step::Step;
 use crate::survey::{Machine, Survey};
 
@@ -61,17 +63,41 @@ impl Migration {
             {
                 let name = format!("netd-migrate.{}{ending}", task.name());
                 if (is_needed || !mounts.is_empty()) && all.iter().all(|it| it.name() != name) {
-                    let spec = holder(task, &mounts);
-                    let call = Call::post(format!("/containers/create?name={name}"), spec);
-                    self.dockerd::<Value>(&machine.node, call).await?;
+                    self.create_holder(&machine.node, &name, holder(task, &mounts))
+                        .await?;
                 }
             }
         }
         Ok(())
     }
 
+    /// The image of a task that has ended may be gone.
+    async fn create_holder(&self, node: &Node, name: &str, mut spec: Value) -> Result<()> {
+        let ask = async |call: Call| found(self.dockerd::<Value>(node, call).await);
+        let path = format!("/containers/create?name={name}");
+        if ask(Call::post(&path, spec.clone())).await?.is_none() {
+            if ask(Call::get(format!("/images/{EMPTY_IMAGE}/json")))
+                .await?
+                .is_none()
+            {
+                ask(import_empty_image()).await?;
+            }
+            spec["Image"] = json!(EMPTY_IMAGE);
+            self.dockerd::<Value>(node, Call::post(path, spec)).await?;
+        }
+        Ok(())
+    }
+
     /// Holds the volumes of a group for the time between the stop of its tasks and their own move.
     pub(crate) async fn hold_volumes(&self, survey: &Survey, group: &Group) -> Result<()> {
+        // Each stop repeats this, and an undo too, so it has to fail before the first.
+        let mut services = survey.services.clone();
+        services.retain(|it| group.has(&it.id) && !spec::is_job(&it.spec));
+        let quiet = Self {
+            report: drop,
+            ..self.with_timeout(self.options.timeout)
+        };
+        try_join_all(survey.members().map(|it| quiet.keep_files(it.1, &services))).await?;
         let hold = async |copy: &VolumeCopy| {
             let step = Step::Hold {
                 name: copy.source.clone(),
@@ -148,6 +174,10 @@ pub(crate) fn user_of(copy: &VolumeCopy, group: &Group) -> Option<String> {
         .map(|it| it.id.clone())
 }
 
+fn import_empty_image() -> Call {
+    Call::post_nothing(format!("/images/create?fromSrc=-&repo={EMPTY_IMAGE}"))
+}
+
 /// Without the volume's name: scripts find tasks by `docker ps --filter name=`.
 fn holder_name(volume: &str) -> String {
     format!(
@@ -170,8 +200,7 @@ pub(crate) async fn hold_volume(dockerd: &Client, volume: &str, service: &String
         return Ok(());
     }
     if ask(format!("/images/{EMPTY_IMAGE}/json")).await?.is_none() {
-        let import = Call::post_nothing(format!("/images/create?fromSrc=-&repo={EMPTY_IMAGE}"));
-        import.to::<Value>(dockerd).await?;
+        import_empty_image().to::<Value>(dockerd).await?;
     }
     let create = async |mounts: Vec<Value>| {
         let mut spec = never_started(EMPTY_IMAGE, Some(service), mounts.into_iter());

@@ -264,7 +264,11 @@ fn link_logs(from: &Path, to: &Path) -> io::Result<bool> {
         .flatten();
     for entry in entries.filter(|it| it.file_name().to_string_lossy().contains(".log")) {
         fs::create_dir_all(to)?;
-        match fs::hard_link(entry.path(), to.join(entry.file_name())) {
+        let kept = to.join(entry.file_name());
+        match fs::hard_link(entry.path(), &kept) {
+            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+                fs::copy(entry.path(), kept)?;
+            }
             Err(error)
                 if [io::ErrorKind::AlreadyExists, io::ErrorKind::NotFound]
                     .contains(&error.kind()) => {}

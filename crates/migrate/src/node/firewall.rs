@@ -6,6 +6,10 @@ use tokio::process::Command;
 
 /// The chains in which dockerd keeps its networks apart.
 const ISOLATION: [&str; 2] = ["DOCKER-ISOLATION", "DOCKER-INTERNAL"];
+/// Those that refuse or divert packets, or let a program decide.
+const VERDICTS: [&str; 9] = [
+    "drop", "reject", "redirect", "dnat", "snat", "tproxy", "queue", "nfqueue", "tarpit",
+];
 /// The words by which iptables and nft name interfaces.
 const INTERFACES: [&str; 4] = ["-i", "-o", "iifname", "oifname"];
 /// Those of conditions on clients and ports.
@@ -27,30 +31,29 @@ pub(super) async fn refusing_chains() -> BTreeSet<String> {
 }
 
 fn read(rules: &str) -> BTreeSet<String> {
-    let (mut table, mut chain, mut found) = ("", "", BTreeSet::new());
+    // iptables-legacy names no family.
+    let (mut table, mut chain, mut found) = (("ip", "filter"), "", BTreeSet::new());
     for line in rules.lines() {
         let words = Vec::from_iter(
             line.split([' ', '\t', ';', '"', ','])
                 .filter(|it| !it.is_empty()),
         );
         match words[..] {
-            ["table", _, name, ..] => table = name,
+            ["table", family, name, ..] => table = (family, name),
             ["chain" | "-A", name, ..] => chain = name,
             [name, ..] if name.starts_with(':') => chain = &name[1..],
             _ => {}
         }
-        let refuses = words.iter().any(|word| {
-            ["drop", "reject", "redirect", "dnat", "snat"]
-                .iter()
-                .any(|it| word.eq_ignore_ascii_case(it))
-        });
+        let is_verdict = |word: &&str| VERDICTS.iter().any(|it| word.eq_ignore_ascii_case(it));
+        // The verdicts of a named map are not listed.
+        let refuses = words.iter().any(is_verdict) || line.contains("vmap @");
         // Also in `--ctstate DNAT` and `ct status dnat`.
         let is_condition = words.iter().any(|it| ["--ctstate", "status"].contains(it))
             && words.iter().any(|it| it.eq_ignore_ascii_case("accept"));
         let is_policy = line.starts_with(':') || words.contains(&"hook");
-        let is_of_daemon = table.starts_with("netd")
-            || table.starts_with("docker")
-            || chain == "FORWARD" && is_policy
+        let is_of_daemon = table.1.starts_with("netd")
+            || table.1 == "docker-bridges"
+            || matches!(table, ("ip" | "ip6", "filter")) && chain == "FORWARD" && is_policy
             || is_of_dockerd(chain, &words);
         if refuses && !is_condition && !is_of_daemon {
             found.insert(chain.to_owned());
@@ -100,6 +103,10 @@ mod tests {
             "-A FORWARD -i eth0 -o docker0 -j DROP",
             "-A FORWARD -s 192.0.2.9/32 ! -i docker0 -o docker0 -j DROP",
             "-A INPUT -i docker0 -j DROP",
+            "-A DOCKER-USER -j NFQUEUE",
+            "chain bans {\nip saddr vmap @verdicts",
+            "table ip docker_guard {\nchain bans {\ndrop",
+            "table inet own {\nchain FORWARD {\ntype filter hook forward priority 0; policy drop;",
             "-A OUTPUT -m owner --uid-owner 65534 -j REJECT",
             "-A PREROUTING -p tcp -m tcp --dport 81 -j REDIRECT --to-ports 80",
         ] {
@@ -108,7 +115,7 @@ mod tests {
         let bridge = "chain FORWARD {\niifname \"docker_gwbridge\" oifname \"docker_gwbridge\" counter drop\n}";
         assert!(read(bridge).is_empty());
         let nft = "table inet netd {\nchain guard {\ndrop\n}\n}\ntable inet own {\nchain ban {\nip saddr @bad drop\n}\n\
-            chain FORWARD {\ntype filter hook forward priority filter; policy drop;\n}\n}";
+            }\ntable ip filter {\nchain FORWARD {\ntype filter hook forward priority filter; policy drop;\n}\n}";
         assert_eq!(Vec::from_iter(read(nft)), ["ban"]);
     }
 }

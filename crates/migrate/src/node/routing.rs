@@ -48,7 +48,7 @@ fn is_refusing_route(line: &str) -> bool {
             .any(|it| words.contains(it))
 }
 
-/// Any may select by the addresses, the interfaces or the marks of dockerd's containers, or lead to a table without a way out.
+/// Any may select by the addresses, the interfaces or the marks of dockerd's containers, or choose a table without routes.
 fn is_added_rule(line: &str) -> bool {
     match Vec::from_iter(line.split_whitespace())[..] {
         [_, "from", "all", "lookup", "local" | "main" | "default"] => false,
