@@ -5,7 +5,7 @@ export NETCTL_DOCKER_SOCKET="$PWD/swarm/{name}.sock"
 swarm() { on swarm/n1 "$@"; }
 migrate() { netctl migrate --drain 1s "$@" 2>&1; }
 start() { swarm service create -d --no-resolve-image --stop-signal KILL --name "$@" >/dev/null; }
-in_swarm() { swarm exec "$(swarm ps -q -l -f "name=$1")" "${@:2}"; }
+in_swarm() { swarm exec "$(swarm ps -q -l -f "label=com.docker.swarm.service.name=$1")" "${@:2}"; }
 # image NAME VOLUME COMMAND
 image() {
     swarm run --name "$1" --network none web:1 sh -c "$3"

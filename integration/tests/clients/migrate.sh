@@ -4,7 +4,7 @@ export NETCTL_DOCKER_SOCKET="$PWD/swarm/{name}.sock"
 swarm() { on swarm/n1 "$@"; }
 migrate() { netctl migrate --drain 1s "$@" 2>&1; }
 start() { swarm service create -d --no-resolve-image --stop-signal KILL --restart-delay 100ms --name "$@" >/dev/null; }
-in_swarm() { on "swarm/$1" exec "$(on "swarm/$1" ps -q -f "name=$2")" "${@:3}"; }
+in_swarm() { on "swarm/$1" exec "$(on "swarm/$1" ps -q -f "label=com.docker.swarm.service.name=$2")" "${@:3}"; }
 
 # `node add` keeps off the swarm's ports. The lab's daemons have that of gossip already, and no systemd.
 PATH=$PWD/bin:$PATH
