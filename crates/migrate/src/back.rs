@@ -71,15 +71,17 @@ impl Migration {
                 }
                 self.check_unchanged(group).await?;
                 self.undo(&mut journal, group).await?;
-        for it in self.netd.cluster_volumes().await? {
-            if it.options.is_empty() && group.volumes().iter().any(|copy| copy.name == it.name) {
-                (self.report)(format!(
-                    "{}: a copy of {} that no task has had stays in netd: see `netctl volume export`",
-                    it.node.unwrap_or_default(),
-                    it.name
-                ));
-            }
-        }
+                for it in self.netd.cluster_volumes().await? {
+                    if it.options.is_empty()
+                        && group.volumes().iter().any(|copy| copy.name == it.name)
+                    {
+                        (self.report)(format!(
+                            "{}: another copy of {} stays in netd: see `netctl volume export`",
+                            it.node.unwrap_or_default(),
+                            it.name
+                        ));
+                    }
+                }
                 (self.report)(format!("{}: runs in the swarm", group.name()));
                 refuse(idle_copies(group, &self.survey().await?))?;
             }
