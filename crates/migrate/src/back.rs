@@ -15,7 +15,7 @@ use crate::data::{idle_copies, other_copies};
 use crate::error::{Result, found, obstacles, refuse};
 use crate::holders::user_of;
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
-use crate::objects::service_of_task;
+use crate::objects::{Object, service_of_task};
 use crate::plan::{groups, select};
 use crate::room::start_order;
 use crate::session::Migration;
@@ -70,6 +70,9 @@ impl Migration {
                     journal.write(&self.netd).await?;
                 }
                 self.check_unchanged(group).await?;
+                if group.phase == Phase::Moved {
+                    self.make_way(group).await?;
+                }
                 self.undo(&mut journal, group).await?;
                 for it in self.netd.cluster_volumes().await? {
                     if it.options.is_empty()
@@ -88,6 +91,36 @@ impl Migration {
             Ok(())
         })
         .await
+    }
+
+    /// Does dockerd's part of a return while netd's tasks still run, so that a fault there stops none of them.
+    async fn make_way(&self, moved: &Group) -> Result<()> {
+        let (survey, mut group) = (self.survey().await?, moved.clone());
+        self.find_volumes(&survey, &mut group).await?;
+        if !group.stops_first {
+            return Ok(());
+        }
+        let reserve = |copy: &VolumeCopy, service| Step::Reserve {
+            name: copy.name.clone(),
+            service,
+        };
+        let making = async {
+            self.park(&survey, &group).await?;
+            self.remove_guards(&group).await?;
+            self.start_holders(&survey, &group, reserve).await
+        };
+        let Err(error) = Box::pin(making).await else {
+            return Ok(());
+        };
+        let restored = self.end_holds(&survey, &group).await;
+        if let Err(fault) = self.add_guards(moved).await.and(restored) {
+            (self.report)(format!(
+                "dockerd may mount empty volumes of {} until the next `move` or `back`: {fault}",
+                group.name()
+            ));
+        }
+        (self.report)(format!("{}: still runs in netd", group.name()));
+        Err(error)
     }
 
     /// Leads a group from any phase to the swarm.
@@ -126,11 +159,7 @@ impl Migration {
                 })
                 .collect(),
         )?;
-        let is_untouched = |it: &Member| {
-            survey
-                .service(&it.id)
-                .is_none_or(|it| !spec::is_parked(&it.spec) && spec::replicas(&it.spec) != Some(0))
-        };
+        let is_untouched = |it: &Member| is_untouched(it, survey);
         if group.phase == Phase::Switching
             && group.stops_first
             && !group.has_taken
@@ -155,10 +184,11 @@ impl Migration {
         if group.phase == Phase::Returning {
             if group.stops_first {
                 self.remove_services(survey, group).await?;
-                self.park(survey, group).await?;
-                self.remove_guards(group).await?;
                 let own = self.netd.cluster_volumes().await?;
-                self.give_volumes(survey, group).await?;
+                let due = stopped_part(survey, &own, group);
+                self.park(survey, &due).await?;
+                self.remove_guards(group).await?;
+                self.give_volumes(survey, &due).await?;
                 if has_seen_volumes {
                     self.note_emptied(survey, &own, group).await?;
                 }
@@ -296,18 +326,22 @@ impl Migration {
         self.until(async || self.unsteady_tasks(swarm, group).await)
             .await?;
         // A rollback must not park it again. Any sooner, this would leave a pending task of dockerd 20.10 pending for good.
-        for service in self
-            .services(swarm, group)
-            .await?
-            .iter()
-            .filter(|it| !spec::is_job(&it.spec))
-        {
-            let mut volumes = group.services[service.name()].volumes.iter();
-            if volumes.all(|it| spec::is_remote(&service.spec, &it.name)) {
-                self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
-                    .await?;
+        let now = self.survey().await?;
+        for service in now.services.iter().filter(|it| group.has(&it.id)) {
+            let member = &group.services[service.name()];
+            let runs = now.healthy.contains(&service.id) && !now.unhealthy.contains(&service.id);
+            let local = member.volumes.iter();
+            let local =
+                Vec::from_iter(local.filter(|it| !spec::is_remote(&service.spec, &it.name)));
+            if !spec::is_job(&service.spec) {
+                if runs || local.is_empty() {
+                    self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
+                        .await?;
+                }
+                self.update(swarm, &service.id, spec::rejoin_stack).await?;
             }
-            self.update(swarm, &service.id, spec::rejoin_stack).await?;
+            let remarks = local.into_iter().filter_map(|it| remark(service, it, runs));
+            remarks.for_each(self.report);
         }
         self.await_listeners(swarm, survey, group).await?;
         if !group.stops_first {
@@ -332,36 +366,58 @@ impl Migration {
                     .await?;
                 self.await_nodes(swarm, &service, member).await?;
             }
-
-            let occasion = if spec::is_job(&service.spec) {
-                "run"
-            } else {
-                "deploy"
-            };
-            for volume in member
-                .volumes
-                .iter()
-                .filter(|it| it.unnamed_at.is_some() || !spec::is_global(&service.spec))
-                .filter(|it| !spec::is_remote(&service.spec, &it.name))
-            {
-                let mount = volume
-                    .unnamed_at
-                    .as_ref()
-                    .map(|it| {
-                        format!(
-                            ", and `{}:{it}` as an external volume in its Compose file",
-                            volume.name
-                        )
-                    })
-                    .unwrap_or_default();
-                (self.report)(format!(
-                    "{} stays with volume {} on {}: its next {occasion} needs a constraint for that node{mount}, or it may start with an empty one",
-                    service.name(),
-                    volume.name,
-                    volume.node
-                ));
-            }
         }
         Ok(())
     }
+}
+
+/// Whether no move has stopped a service in the swarm.
+fn is_untouched(member: &Member, survey: &Survey) -> bool {
+    let service = survey.service(&member.id);
+    service.is_none_or(|it| !spec::is_parked(&it.spec) && spec::replicas(&it.spec) != Some(0))
+}
+
+/// The part of a group that has to stop, and to get volumes. If a move has failed among its stops, its undo must not need the
+/// stop that has failed: until netd has its `own` volumes, the running services stay as they are, and so do named volumes.
+fn stopped_part(survey: &Survey, own: &[api::Volume], group: &mut Group) -> Group {
+    let has_left = |copy: &&VolumeCopy| own.iter().any(|it| it.name == copy.name);
+    let is_running =
+        |it: &Member| survey.tasks(&it.id).next().is_some() && is_untouched(it, survey);
+    if group.has_taken
+        || group.volumes().iter().any(has_left)
+        || !group.services.values().any(is_running)
+    {
+        return group.clone();
+    }
+    let mut part = group.clone();
+    part.services.retain(|_, it| !is_running(it));
+    for member in part.services.values_mut() {
+        member.volumes.retain(|it| it.unnamed_at.is_some());
+    }
+    for member in group.services.values_mut().filter(|it| is_running(it)) {
+        member.volumes.clear();
+    }
+    part
+}
+
+/// A sentence about a returned volume. A service that `runs` has its own constraints again.
+fn remark(service: &Object, volume: &VolumeCopy, runs: bool) -> Option<String> {
+    let (name, node) = (service.name(), &volume.node);
+    if let Some(path) = &volume.unnamed_at {
+        return Some(format!(
+            "{name} has its files at {path} on {node}: its Compose file needs `{}:{path}` as an external volume, or a deploy starts it with an empty one",
+            volume.name
+        ));
+    }
+    let placement = if spec::is_job(&service.spec) {
+        "its next run needs a constraint for that node"
+    } else if !runs {
+        "it has no task, and a constraint keeps that node until its next deploy"
+    } else if spec::constraints(&service.spec).next().is_none() {
+        "as before the move, no constraint keeps its later tasks there"
+    } else {
+        return None;
+    };
+    (!spec::is_global(&service.spec))
+        .then(|| format!("{name} has volume {} on {node}: {placement}", volume.name))
 }

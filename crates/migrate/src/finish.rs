@@ -87,44 +87,6 @@ impl Migration {
         .await
     }
 
-    /// Removes the journal, and with it netd's refusals of the names, ports and volumes that dockerd has.
-    ///
-    /// # Errors
-    /// When `back` or `finish` needs it.
-    pub async fn forget(&self) -> Result<()> {
-        self.alone(async {
-            let journal = Journal::read(&self.netd).await?;
-            let mut remarks = Remarks::default();
-            let own = api::NodeApi::services(&self.netd).await?;
-            let open = journal.groups.iter().filter(|_| !journal.is_final);
-            let volumes = api::NodeApi::cluster_volumes(&self.netd).await?;
-            // Without an answer of the swarm, it may still have them.
-            let survey = self.survey().await.ok();
-            let (live, abandoned): (Vec<_>, Vec<_>) = open.partition(|group| {
-                survey.as_ref().is_none_or(|it| it.services.iter().any(|it| group.has(&it.id))) ||
-                own.iter().any(|it| group.services.contains_key(&it.name))
-                    || group.volumes().iter().any(|copy| volumes.iter().any(|it| it.name == copy.name))
-                    || group.phase != Phase::Moved
-            });
-            for group in live {
-                let reason = format!("{} needs the journal, and could neither return nor finish its move, and dockerd would keep its guards and links `_data`: first run `netctl migrate back` or `finish`, or remove it from both clusters, with its volumes in netd", group.name());
-                remarks.object(&self.options, "journal", reason);
-            }
-            for it in self.machines().await? {
-                if journal.covers(&it.node.id, it.swarm_id()) && (it.fault.is_some() || !it.facts.info.is_null()) {
-                    let reason = format!("`finish` has not ended dockerd on {}, and could not do so later: repeat it first", it.node.name);
-                    remarks.object(&self.options, "socket", reason);
-                }
-            }
-            refuse(remarks.blockers.into_iter().collect())?;
-            for group in abandoned {
-                self.remove_guards(group).await?;
-            }
-            journal.remove(&self.netd).await
-        })
-        .await
-    }
-
     /// Records the volumes that stay in dockerd, and the daemons that go on running containers.
     async fn note_remains(&self, journal: &mut Journal, machines: &[Machine]) -> Result<()> {
         let moved = Vec::from_iter(

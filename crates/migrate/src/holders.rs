@@ -12,9 +12,10 @@ use model::spec::clean_path;
 use serde_json::{Value, json};
 
 use crate::engine::Call;
-use crate::error::{Error, Result, found};
+use crate::error::{Error, Result, found, refuse};
 use crate::journal::{Group, VolumeCopy};
-use crate::objects::{Container, MountPoint, Object, is_unnamed};
+use crate::objects::{Container, MountPoint, Object, Volume, is_unnamed};
+use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;
@@ -98,26 +99,69 @@ impl Migration {
             ..self.with_timeout(self.options.timeout)
         };
         try_join_all(survey.members().map(|it| quiet.keep_files(it.1, &services))).await?;
+        self.start_holders(survey, group, |copy, service| Step::Hold {
+            name: copy.source.clone(),
+            service,
+        })
+        .await
+    }
+
+    /// Runs a `step` for each volume, with the ID of its service, and refuses to go on without a holder that runs.
+    pub(crate) async fn start_holders(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        step: impl Fn(&VolumeCopy, Option<String>) -> Step,
+    ) -> Result<()> {
         let hold = async |copy: &VolumeCopy| {
-            let step = Step::Hold {
-                name: copy.source.clone(),
-                service: user_of(copy, group),
-            };
-            self.on::<()>(&survey.machine(&copy.node)?.node, step).await
+            let node = &survey.machine(&copy.node)?.node;
+            let fault: Option<String> = self.on(node, step(copy, user_of(copy, group))).await?;
+            Ok::<_, Error>(fault.map(|it| exposure(&copy.node, &it)))
         };
-        try_join_all(group.volumes().into_iter().map(hold))
-            .await
-            .map(drop)
+        let mut remarks = Remarks::default();
+        let faults = try_join_all(group.volumes().into_iter().map(hold)).await?;
+        for reason in faults.into_iter().flatten() {
+            remarks.object(&self.options, "prunes", reason);
+        }
+        refuse(remarks.blockers.into_iter().collect())
+    }
+
+    /// The nodes on which no holder of a group's volumes could run.
+    pub(crate) async fn check_holders(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        let is_exposed = |machine: &&Machine| {
+            let mut here = group.volumes().into_iter();
+            here.any(|it| {
+                it.node == machine.node.name
+                    && !machine.volume(&it.source).is_some_and(Volume::is_device)
+            })
+        };
+        for machine in survey.members().map(|it| it.1).filter(is_exposed) {
+            let step = Step::Missing(vec![PAUSE.to_owned()]);
+            if !self
+                .on::<Vec<String>>(&machine.node, step)
+                .await?
+                .is_empty()
+            {
+                let reason = exposure(&machine.node.name, "install catatonit");
+                remarks.object(&self.options, "prunes", reason);
+            }
+        }
+        Ok(())
     }
 
     /// Undoes that, once they have left.
     pub(crate) async fn end_holds(&self, survey: &Survey, group: &Group) -> Result<()> {
         for copy in group.volumes() {
-            let call = Call::delete(format!("/containers/{}?force=1", holder_name(&copy.source)));
-            found(
-                self.dockerd::<Value>(&survey.machine(&copy.node)?.node, call)
-                    .await,
-            )?;
+            let node = &survey.machine(&copy.node)?.node;
+            for volume in BTreeSet::from([&copy.source, &copy.name]) {
+                let call = Call::delete(format!("/containers/{}?force=1", holder_name(volume)));
+                found(self.dockerd::<Value>(node, call).await)?;
+            }
         }
         Ok(())
     }
@@ -186,18 +230,31 @@ fn holder_name(volume: &str) -> String {
     )
 }
 
-/// One that cannot start still holds its volume against all but a prune of containers.
-pub(crate) async fn start_holder(dockerd: &Client, volume: &str) {
-    let start = Call::post_nothing(format!("/containers/{}/start", holder_name(volume)));
-    let _ = start.to::<Value>(dockerd).await;
+fn exposure(node: &str, cause: &str) -> String {
+    format!(
+        "{node}: no container can hold the volumes while their tasks are stopped, so `docker system prune --volumes` would delete them: {cause}"
+    )
 }
 
-/// Creates the holder of a volume, unless it exists.
+/// Returns dockerd's error. One that cannot start still holds its volume against all but a prune of containers.
+pub(crate) async fn start_holder(dockerd: &Client, volume: &str) -> Option<String> {
+    let start = Call::post_nothing(format!("/containers/{}/start", holder_name(volume)));
+    let error = start.to::<Value>(dockerd).await.err()?;
+    // It runs already.
+    (error.status() != Some(304)).then(|| error.to_string())
+}
+
+/// Creates the holder of a volume, unless it runs.
 pub(crate) async fn hold_volume(dockerd: &Client, volume: &str, service: &String) -> Result<()> {
     let name = holder_name(volume);
     let ask = async |path: String| found(Call::get(path).to::<Value>(dockerd).await);
-    if ask(format!("/containers/{name}/json")).await?.is_some() {
-        return Ok(());
+    if let Some(known) = ask(format!("/containers/{name}/json")).await? {
+        if known["State"]["Running"] == true {
+            return Ok(());
+        }
+        // The node may have got the program since.
+        let removal = Call::delete(format!("/containers/{name}?force=1"));
+        removal.to::<Value>(dockerd).await?;
     }
     if ask(format!("/images/{EMPTY_IMAGE}/json")).await?.is_none() {
         import_empty_image().to::<Value>(dockerd).await?;

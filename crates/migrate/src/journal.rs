@@ -54,6 +54,9 @@ pub(crate) struct Journal {
     /// The sockets of the swarm's daemons, by the IDs of their nodes in netd.
     #[serde(default)]
     pub(crate) sockets: BTreeMap<String, PathBuf>,
+    /// The directories of those daemons.
+    #[serde(default)]
+    pub(crate) roots: BTreeSet<PathBuf>,
     /// The groups that the swarm does not simply run.
     pub(crate) groups: Vec<Group>,
     /// The numbers of tasks that the swarm has failed to start after a return, by the IDs of their services.

@@ -19,6 +19,7 @@ mod data;
 mod engine;
 mod error;
 mod finish;
+mod forget;
 mod forward;
 mod guards;
 mod holders;

@@ -77,6 +77,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         } => json!(node.load(&id, name, replaces, is_served).await?),
         Step::Untag(name) => json!(node.untag(&name).await?),
         Step::Hold { name, service } => json!(node.hold(&name, service).await?),
+        Step::Reserve { name, service } => json!(node.reserve(&name, service).await?),
         Step::Take { from, to } => json!(node.take(&from, to).await?),
         Step::Give {
             name,
@@ -283,7 +284,7 @@ impl Daemons<'_> {
         }
     }
 
-    async fn hold(&self, name: &str, service: Option<String>) -> Result<()> {
+    async fn hold(&self, name: &str, service: Option<String>) -> Result<Option<String>> {
         let volume = Call::get(format!("/volumes/{name}"));
         // A prune spares volumes with options.
         if let Some(service) = service
@@ -291,9 +292,44 @@ impl Daemons<'_> {
                 .is_some_and(|it| it.options.is_empty())
         {
             hold_volume(&self.dockerd, name, &service).await?;
-            start_holder(&self.dockerd, name).await;
+            return Ok(start_holder(&self.dockerd, name).await);
         }
-        Ok(())
+        Ok(None)
+    }
+
+    async fn reserve(&self, name: &str, service: Option<String>) -> Result<Option<String>> {
+        let _moving = MOVING.lock().await;
+        let Some(own) = found(self.netd.volume(name).await)? else {
+            return Ok(None);
+        };
+        let place = self.place_for(name, Some(&own)).await?;
+        if !place.options.is_empty() {
+            return Ok(None);
+        }
+        let data = place.mountpoint;
+        blocking(data.clone(), files::open).await?;
+        let held = self.hold(name, service).await;
+        blocking(data, files::block).await?;
+        held
+    }
+
+    /// dockerd's volume for the files of netd's `own`.
+    async fn place_for(&self, name: &str, own: Option<&api::Volume>) -> Result<Volume> {
+        let place = match self.idle_volume(name).await? {
+            Some(known) => known,
+            None => {
+                let spec = json!({"Name": name, "Labels": own.map(|it| &it.labels), "DriverOpts": own.map(|it| &it.options)});
+                Call::post("/volumes/create", spec)
+                    .to(&self.dockerd)
+                    .await?
+            }
+        };
+        if own.is_some_and(|it| it.options != place.options) {
+            return Err(Error::blocked(format!(
+                "dockerd's volume {name} has other options than netd's: save its files, then remove it there"
+            )));
+        }
+        Ok(place)
     }
 
     async fn take(&self, from: &str, to: String) -> Result<()> {
@@ -349,20 +385,7 @@ impl Daemons<'_> {
             Some(former) => self.idle_volume(&former).await?.map(|it| it.mountpoint),
             None => None,
         };
-        let target = match self.idle_volume(name).await? {
-            Some(known) => known,
-            None => {
-                let spec = json!({"Name": name, "Labels": own.as_ref().map(|it| &it.labels), "DriverOpts": own.as_ref().map(|it| &it.options)});
-                Call::post("/volumes/create", spec)
-                    .to(&self.dockerd)
-                    .await?
-            }
-        };
-        if own.is_some_and(|it| it.options != target.options) {
-            return Err(Error::blocked(format!(
-                "dockerd's volume {name} has other options than netd's: save its files, then remove it there"
-            )));
-        }
+        let target = self.place_for(name, own.as_ref()).await?;
         // A prune spares volumes with options.
         if !target.options.is_empty() {
             return Ok(None);
@@ -380,7 +403,8 @@ impl Daemons<'_> {
             .join("_data");
         let giving = move |it: &Path| files::give(former.as_deref(), &own, it);
         let aside = blocking(target.mountpoint, giving).await?;
-        start_holder(&self.dockerd, name).await;
+        // The files have arrived, and their task is next.
+        let _ = start_holder(&self.dockerd, name).await;
         Ok(aside)
     }
 }

@@ -11,7 +11,7 @@ use api::NodeApi as _;
 use serde::Serialize;
 use serde_json::Value;
 
-pub(crate) use self::networks::{network_conflict, subnets};
+pub(crate) use self::networks::{is_leftover, network_conflict, subnets};
 pub(crate) use self::nodes::split_watchers;
 pub(crate) use self::services::stated_texts;
 use crate::data::{foreign_users, locate, needed_paths, stray_volumes};
@@ -360,9 +360,11 @@ impl Migration {
             next: next(groups, survey),
         };
         let configs: Vec<Object> = Call::get("/configs").to(&self.netd).await?;
+        let mut networks: Vec<Value> = Call::get("/networks").to(&self.netd).await?;
+        networks.retain(|it| !is_leftover(it, survey));
         let around = services::Surroundings {
             volumes: self.netd.cluster_volumes().await?,
-            networks: Call::get("/networks").to(&self.netd).await?,
+            networks,
             listeners: self
                 .listeners(Side::Swarm(survey.manager()), survey)
                 .await?,
@@ -425,6 +427,7 @@ impl Migration {
                 plan.remarks.blockers.extend(split_volumes(group, survey));
                 plan.remarks.blockers.extend(foreign_users(group, survey));
                 self.check_scripts(survey, group, &mut plan.remarks).await?;
+                self.check_holders(survey, group, &mut plan.remarks).await?;
                 self.check_room(Side::Netd, survey, group, &mut plan.remarks)
                     .await?;
             }

@@ -13,7 +13,7 @@ use crate::engine::Call;
 use crate::error::{Error, Result, found, refuse};
 use crate::journal::{Group, Journal, Phase};
 use crate::objects::{Object, Volume, items, list, text};
-use crate::plan::{Remarks, groups, network_conflict};
+use crate::plan::{Remarks, groups, is_leftover, network_conflict};
 use crate::session::Migration;
 use crate::spec;
 use crate::step::{Secrets, Step};
@@ -61,6 +61,8 @@ impl Migration {
                 .members()
                 .map(|(_, it)| (it.node.id.clone(), self.socket(&it.node))),
         );
+        let roots = survey.members().map(|it| &it.1.facts.info["DockerRootDir"]);
+        journal.roots.extend(roots.map(|it| text(it).into()));
         journal.write(&self.netd).await?;
         Ok((journal, survey))
     }
@@ -201,7 +203,7 @@ impl Migration {
             .iter()
             .filter(|(id, it)| is_wanted(id) && it["Name"] != "host")
         {
-            self.copy_network(network).await?;
+            self.copy_network(survey, network).await?;
         }
         for config in survey.configs.iter().filter(|it| is_wanted(&it.id)) {
             self.copy_data("config", config.spec.clone()).await?;
@@ -224,14 +226,19 @@ impl Migration {
         Ok(())
     }
 
-    async fn copy_network(&self, network: &Value) -> Result<()> {
+    async fn copy_network(&self, survey: &Survey, network: &Value) -> Result<()> {
         let name = text(&network["Name"]);
         if network["Driver"] != "overlay" {
             (self.report)(format!("network {name} is no overlay, and is not copied"));
             return Ok(());
         }
         if let Some(own) = self.own_network(network).await? {
-            return refuse(Vec::from_iter(network_conflict(network, &own)));
+            if !is_leftover(&own, survey) {
+                return refuse(Vec::from_iter(network_conflict(network, &own)));
+            }
+            (self.report)(format!("replacing netd's unused network {name}"));
+            let removal = Call::delete(format!("/networks/{}", text(&own["Id"])));
+            removal.to::<Value>(&self.netd).await?;
         }
         let fields = [
             "Name",

@@ -15,14 +15,16 @@ use crate::node::volumes;
 use crate::objects::{Object, Volume, list};
 use crate::spec;
 
+/// The file in its directory by which dockerd knows that it is in a swarm.
+const MEMBERSHIP: &str = "swarm/docker-state.json";
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The groups of a journal that the swarm runs now, by this node's dockerd, and warnings.
 ///
 /// # Errors
-/// When that dockerd is in a swarm, and cannot list its services.
+/// When that dockerd is in a swarm, and is stopped or cannot list its services.
 pub async fn returned(journal: &[u8]) -> Result<(Option<Returned>, Vec<String>)> {
-    let mut journal: Journal = serde_json::from_slice(journal).unwrap_or_default();
+    let mut journal: Journal = serde_json::from_slice(journal)?;
     if journal.is_final || journal.groups.is_empty() {
         return Ok((None, Vec::new()));
     }
@@ -89,12 +91,13 @@ impl Swarm {
 
 /// `None` if no dockerd of this node is in a swarm.
 async fn ask_swarm(journal: &Journal) -> Result<Option<Swarm>> {
-    let mut is_in_swarm = false;
+    let (mut is_in_swarm, mut has_answered) = (false, false);
     for socket in BTreeSet::from_iter(journal.sockets.values()) {
         let dockerd = Client::new(socket.clone());
         let Ok(Ok(info)) = timeout(TIMEOUT, Call::get("/info").to::<Value>(&dockerd)).await else {
             continue;
         };
+        has_answered = true;
         if info["Swarm"]["LocalNodeState"] != "inactive" {
             is_in_swarm = true;
             let asking = async {
@@ -112,6 +115,13 @@ async fn ask_swarm(journal: &Journal) -> Result<Option<Swarm>> {
         return Err(Error::blocked(
             "this backup is from a takeover, and its stacks may have returned to the swarm since: restore it on a manager of the swarm, after `docker swarm init --force-new-cluster` if that has lost its quorum",
         ));
+    }
+    let mut states = journal.roots.iter().map(|it| it.join(MEMBERSHIP));
+    if let Some(state) = states.find(|it| !has_answered && it.exists()) {
+        return Err(Error::blocked(format!(
+            "this backup is from a takeover, and its stacks may have returned to the swarm since: start dockerd, or remove {} if the swarm has ended",
+            state.display()
+        )));
     }
     Ok(None)
 }

@@ -48,8 +48,13 @@ pub(crate) enum Step {
     },
     /// Takes this name from an image that an earlier `Load` has copied.
     Untag(String),
-    /// Keeps a volume of dockerd from prunes; `service` is as in `Give`.
+    /// Keeps a volume of dockerd from prunes; `service` is as in `Give`. Returns the error if its holder does not start.
     Hold {
+        name: String,
+        service: Option<String>,
+    },
+    /// As `Hold`, for the place of a volume that netd has. No container can mount that until `Give`.
+    Reserve {
         name: String,
         service: Option<String>,
     },
@@ -120,9 +125,9 @@ pub(crate) struct Facts {
     /// The node's addresses on dockerd's bridges.
     #[serde(default)]
     pub(crate) bridges: BTreeSet<IpAddr>,
-    /// The chains of the host's firewall that may refuse or redirect clients.
+    /// The chains of the host's firewall with rules of neither daemon.
     pub(crate) chains: BTreeSet<String>,
-    /// Examples of its routes, routing rules and IPsec policies that do.
+    /// Examples of its routes, routing rules and IPsec policies that may restrict clients.
     pub(crate) routing: Vec<String>,
     /// The ports and protocols on which the node's own processes serve others.
     #[serde(default)]

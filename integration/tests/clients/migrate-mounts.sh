@@ -160,6 +160,38 @@ migrate move slow --force >&2
 inside slow ls /data/file >&2
 prints '' swarm ps -q -f label=netd.migrate.holds
 
+# A fault of dockerd ends a return before netd's task stops.
+task=$(running slow '{{.ID}}')
+mv swarm/n1/containers containers && touch swarm/n1/containers
+refuses 'slow: still runs in netd' migrate back slow --ignore backups
+rm swarm/n1/containers && mv containers swarm/n1
+refuses 'too many l' swarm run --rm --network none -v slow:/data web:1 true
+prints "$task" running slow '{{.ID}}'
+migrate back slow --ignore backups >&2
+in_swarm slow ls /data/file >&2
+swarm service rm slow >/dev/null
+
+# The undo of a move that has stopped only the client leaves the server alone. A refused deploy is not in the way.
+cat >half.yml <<'END'
+version: "3.9"
+services:
+  client: {image: "web:1", command: sleep 999, stop_grace_period: 5s, volumes: ["data:/data"], deploy: {endpoint_mode: dnsrr}}
+  server: {image: "web:1", stop_signal: SIGKILL, volumes: ["data:/data"], deploy: {endpoint_mode: dnsrr}}
+volumes: {data: {}}
+END
+swarm stack deploy --resolve-image never -c half.yml half >&2
+eventually prints '1/1 1/1' sorted swarm service ls -f name=half --format '{{.Replicas}}'
+in_swarm half_server touch /data/file
+refuses 'has not moved' docker stack deploy --resolve-image never -c half.yml half
+task=$(swarm ps -q -f name=half_server)
+"$PROGRAMS/netctl" --socket n1.sock migrate move half --stop-order half_client,half_server 2>progress &
+eventually prints 0 swarm service inspect -f '{{.Spec.Mode.Replicated.Replicas}}' half_client
+kill -KILL $!
+migrate back half --force >&2
+prints "$task" swarm ps -q -f name=half_server
+in_swarm half_client ls /data/file >&2
+swarm stack rm half >&2
+
 # The swarm enforces no list that it stores, and knows no encryption of a whole cluster.
 swarm network create -d overlay -o netd.allow.from=api listed >/dev/null
 start guarded --network listed --endpoint-mode dnsrr web:1

@@ -46,7 +46,7 @@ refuses 'only the swarm has autolock' migrate move web
 netctl cluster update --autolock &>/dev/null
 filter() { nsenter "--net=/run/netns/$LAB-n1" iptables -t raw "$1" PREROUTING -s 203.0.113.9 -j DROP; }
 filter -A
-refuses 'or translates packets in PREROUTING' migrate move web
+refuses 'rules of its own in PREROUTING' migrate move web
 filter -D
 ip -n "$LAB-n1" route add unreachable 203.0.113.9
 refuses 'such as `unreachable 203.0.113.9`' migrate move web
@@ -286,7 +286,7 @@ eventually grep -q "starting netd's tasks" progress
 kill -INT $!
 wait $! && fail 'an interrupted move has succeeded'
 migrate back single shipper --force >&2
-prints '*node.hostname==n2*' swarm service inspect -f '{{.Spec.TaskTemplate.Placement.Constraints}}' single
+in_swarm n2 single ls /data/row >&2
 swarm service rm single shipper >/dev/null
 swarm node update --label-rm disk n1 >/dev/null
 netctl node update --label-rm disk n1 >/dev/null
@@ -300,7 +300,8 @@ docker service scale -d pair=1 >/dev/null
 runs pair 1
 last=$(running pair '{{.Node}}')
 eventually migrate back pair --ignore pair
-prints "?node.hostname==$last?" swarm service inspect -f '{{.Spec.TaskTemplate.Placement.Constraints}}' pair
+in_swarm "$last" pair ls /data/old >&2
+prints 0 swarm service inspect -f '{{len .Spec.TaskTemplate.Placement.Constraints}}' pair
 swarm service rm pair >/dev/null
 
 # Replicas return to their copy, and not to the empty one of a reader.

@@ -466,6 +466,7 @@ impl Migration {
         self.check_replicas(&group, remarks).await?;
         self.check_readers(survey, &group, remarks).await?;
         self.check_disks(survey, &group, remarks).await?;
+        self.check_holders(survey, &group, remarks).await?;
         let all = self.netd.cluster_volumes().await?;
         for (name, member) in &group.services {
             for volume in member.volumes.iter().filter(|it| it.had_files) {

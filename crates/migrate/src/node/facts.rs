@@ -114,7 +114,7 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
         defaults: defaults(&info, &settings, &host.log_driver, host.runtime.as_deref()),
         servers: containers::servers(),
         senders: containers::senders(),
-        chains: firewall::refusing_chains().await,
+        chains: firewall::foreign_chains().await,
         settings: settings
             .as_object()
             .into_iter()

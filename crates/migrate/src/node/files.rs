@@ -151,12 +151,21 @@ pub(super) fn respell(path: &Path, directory: &Path) -> Option<String> {
     spelling?.into_os_string().into_string().ok()
 }
 
-/// Puts a link to itself in place of a missing `_data`. dockerd can neither mount nor prune such a volume.
+/// Puts a link to itself in place of a missing or empty `_data`. dockerd can neither mount nor prune such a volume.
 pub(super) fn block(data: &Path) -> io::Result<()> {
+    if data.is_dir() && !data.is_symlink() && !has_files(data)? {
+        fs::remove_dir(data)?;
+    }
     match symlink(Volume::LOOP, data) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         other => other,
     }
+}
+
+/// Gives a volume whose files are in netd an empty `_data`, on which its holder can start.
+pub(super) fn open(data: &Path) -> io::Result<()> {
+    unblock(data)?;
+    fs::create_dir_all(data)
 }
 
 fn is_blocked(data: &Path) -> bool {

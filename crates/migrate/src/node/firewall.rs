@@ -1,4 +1,6 @@
-//! Finds the operator's rules that may refuse or redirect clients of dockerd's ports. netd's ports are ahead of all of them.
+//! Finds the rules of the host's firewall that neither daemon has written. netd's ports are ahead of all of them.
+//!
+//! Even one that accepts may be part of a restriction, so a rule counts unless it has a form of dockerd's.
 
 use std::collections::BTreeSet;
 
@@ -6,17 +8,17 @@ use tokio::process::Command;
 
 /// The chains in which dockerd keeps its networks apart.
 const ISOLATION: [&str; 2] = ["DOCKER-ISOLATION", "DOCKER-INTERNAL"];
-/// Those that refuse or divert packets, or let a program decide.
-const VERDICTS: [&str; 9] = [
-    "drop", "reject", "redirect", "dnat", "snat", "tproxy", "queue", "nfqueue", "tarpit",
-];
 /// The words by which iptables and nft name interfaces.
 const INTERFACES: [&str; 4] = ["-i", "-o", "iifname", "oifname"];
-/// Those of conditions on clients and ports.
-const SELECTORS: [&str; 7] = ["-s", "saddr", "-p", "l4proto", "dport", "-m", "xt"];
+/// Those of conditions on protocols and ports.
+const PORTS: [&str; 6] = ["-p", "l4proto", "dport", "-m", "xt", "tcp"];
+/// All words of dockerd's rules, but for numbers, addresses, and the names of chains and interfaces.
+const WORDS: &str = "! != # -a -d -i -j -m -o -p -s --ctstate --dport --dst-type --sport --src-type --state --to-destination \
+    --to-source accept addrtype bytes conntrack counter ct daddr dnat dport drop established fib iifname ip ip6 jump l4proto lo \
+    local masquerade match meta oifname packets related return saddr sctp snat sport state target tcp to type udp xt";
 
-/// The chains that drop, reject or translate packets. A missing program has none.
-pub(super) async fn refusing_chains() -> BTreeSet<String> {
+/// The chains with such rules, or with a policy that drops packets. A missing program has none.
+pub(super) async fn foreign_chains() -> BTreeSet<String> {
     let mut chains = BTreeSet::new();
     for (program, args) in [
         ("nft", &["--terse", "list", "ruleset"][..]),
@@ -32,58 +34,120 @@ pub(super) async fn refusing_chains() -> BTreeSet<String> {
 
 fn read(rules: &str) -> BTreeSet<String> {
     // iptables-legacy names no family.
-    let (mut table, mut chain, mut found) = (("ip", "filter"), "", BTreeSet::new());
+    let (mut family, mut table, mut open, mut found) = ("ip", "filter", None, BTreeSet::new());
     for line in rules.lines() {
         let words = Vec::from_iter(
             line.split([' ', '\t', ';', '"', ','])
                 .filter(|it| !it.is_empty()),
         );
-        match words[..] {
-            ["table", family, name, ..] => table = (family, name),
-            ["chain" | "-A", name, ..] => chain = name,
-            [name, ..] if name.starts_with(':') => chain = &name[1..],
-            _ => {}
-        }
-        let is_verdict = |word: &&str| VERDICTS.iter().any(|it| word.eq_ignore_ascii_case(it));
-        // The verdicts of a named map are not listed.
-        let refuses = words.iter().any(is_verdict) || line.contains("vmap @");
-        // Also in `--ctstate DNAT` and `ct status dnat`.
-        let is_condition = words.iter().any(|it| ["--ctstate", "status"].contains(it))
-            && words.iter().any(|it| it.eq_ignore_ascii_case("accept"));
-        let is_policy = line.starts_with(':') || words.contains(&"hook");
-        let is_of_daemon = table.1.starts_with("netd")
-            || table.1 == "docker-bridges"
-            || matches!(table, ("ip" | "ip6", "filter")) && chain == "FORWARD" && is_policy
-            || is_of_dockerd(chain, &words);
-        if refuses && !is_condition && !is_of_daemon {
-            found.insert(chain.to_owned());
-        }
+        let (chain, policy) = match words[..] {
+            ["table", of, name, ..] => {
+                (family, table) = (of, name);
+                continue;
+            }
+            [name] if name.starts_with('*') => {
+                table = &name[1..];
+                continue;
+            }
+            ["chain", name, ..] => {
+                open = Some(name);
+                continue;
+            }
+            ["}"] => {
+                open = None;
+                continue;
+            }
+            [] => continue,
+            ["-A", name, ..] => (Some(name), None),
+            [name, policy, ..] if name.starts_with(':') => (Some(&name[1..]), Some(policy)),
+            ["type", _, "hook", .., last] => (open, Some(last)),
+            _ => (open, None),
+        };
+        let Some(chain) = chain.filter(|_| !table.starts_with("netd") && table != "docker-bridges")
+        else {
+            continue;
+        };
+        let is_iptables = ["ip", "ip6"].contains(&family);
+        let is_usual = match policy {
+            Some(policy) => {
+                !policy.eq_ignore_ascii_case("drop")
+                    || is_iptables && (table, chain) == ("filter", "FORWARD")
+            }
+            None => is_iptables && Rule::new(&words).is_of_daemons(table, chain),
+        };
+        found.extend((!is_usual).then(|| chain.to_owned()));
     }
     found
 }
 
-/// Whether a rule has one of the forms that dockerd writes. Operators name its bridges, too, and use its chains.
-fn is_of_dockerd(chain: &str, words: &[&str]) -> bool {
-    let operands = Vec::from_iter(words.iter().filter(|it| **it != "!="));
-    let named = operands.windows(2).filter(|it| INTERFACES.contains(it[0]));
-    let named = Vec::from_iter(named.map(|it| *it[1]));
-    let is_bridge = |name: &str| name.starts_with("docker") || name.starts_with("br-");
-    let is_plain = words.iter().all(|it| !SELECTORS.contains(it));
-    let translates = words.iter().any(|it| it.eq_ignore_ascii_case("dnat"));
-    match (chain, &named[..]) {
-        ("DOCKER" | "DOCKER-INGRESS", _) if translates => true,
-        ("FORWARD" | "DOCKER" | "DOCKER-FORWARD", [from, to]) => {
-            is_plain && from == to && is_bridge(to)
+struct Rule {
+    /// In lower case, without the name of its own chain and those of interfaces.
+    words: Vec<String>,
+    interfaces: Vec<String>,
+}
+
+impl Rule {
+    fn new(words: &[&str]) -> Self {
+        let words = words.iter().skip(if words[0] == "-A" { 2 } else { 0 });
+        let (mut own, mut interfaces, mut is_name) = (Vec::new(), Vec::new(), false);
+        for word in words {
+            if is_name && *word != "!=" {
+                interfaces.push((*word).to_owned());
+            } else {
+                own.push(word.trim_start_matches("xt_").to_lowercase());
+            }
+            is_name = INTERFACES.contains(word) || is_name && *word == "!=";
         }
-        ("PREROUTING", [name]) => {
-            words.iter().all(|it| !["-s", "saddr"].contains(it))
-                && is_bridge(name)
-                && words.iter().any(|it| it.starts_with('!'))
+        Self {
+            words: own,
+            interfaces,
         }
-        ("INPUT" | "OUTPUT", _) => words
-            .windows(2)
-            .any(|it| it[0].ends_with("dport") && it[1] == "4789"),
-        _ => ISOLATION.iter().any(|it| chain.starts_with(it)),
+    }
+
+    fn has(&self, any: &[&str]) -> bool {
+        self.words.iter().any(|it| any.contains(&&**it))
+    }
+
+    /// Operators name dockerd's bridges, too, and use its chains.
+    fn is_of_daemons(&self, table: &str, chain: &str) -> bool {
+        let mut pairs = self.words.windows(2);
+        // Those of the swarm's encrypted networks.
+        if pairs.any(|it| it[0].ends_with("dport") && it[1] == "4789") {
+            return ["INPUT", "OUTPUT"].contains(&chain) && !self.has(&["-s", "saddr"]);
+        }
+        let is_known = |word: &String| {
+            WORDS.split_whitespace().any(|it| it == word)
+                || word.starts_with("docker")
+                || word.starts_with(|it: char| it.is_ascii_digit())
+                || word.contains(':')
+        };
+        // netd's two rules name its gateways by a prefix.
+        let is_bridge = |name: &String| {
+            name.starts_with("docker")
+                || name.starts_with("br-")
+                || name == "lo"
+                || name.starts_with('n') && name.ends_with(['+', '*']) && self.has(&["accept"])
+        };
+        if !self.words.iter().all(is_known) || !self.interfaces.iter().all(is_bridge) {
+            return false;
+        }
+        let is_dockers = chain.starts_with("DOCKER");
+        let is_plain = !self.has(&PORTS);
+        let is_isolation = ISOLATION.iter().any(|it| chain.starts_with(it));
+        match (table, chain) {
+            ("nat", "POSTROUTING") => self.has(&["masquerade", "snat"]),
+            _ if is_isolation => is_plain && !self.interfaces.is_empty() || self.has(&["return"]),
+            _ if self.has(&["-s", "saddr"]) => false,
+            ("nat", _) if self.has(&["dnat"]) => is_dockers,
+            ("raw", "PREROUTING") => self.has(&["!", "!="]) && self.interfaces.len() == 1,
+            _ if self.has(&["return"]) => is_dockers && is_plain && !self.has(&["-d", "daddr"]),
+            ("nat", _) => self.words.iter().any(|it| it.starts_with("docker")),
+            ("filter", _) if self.has(&["drop"]) => {
+                let is_inner = matches!(&self.interfaces[..], [from, to] if from == to);
+                is_plain && is_inner && chain != "DOCKER-USER" && (is_dockers || chain == "FORWARD")
+            }
+            _ => table == "filter" && (is_dockers || chain == "FORWARD"),
+        }
     }
 }
 
@@ -93,22 +157,33 @@ mod tests {
 
     #[test]
     fn only_the_chains_of_the_operator_count() {
-        let legacy = ":INPUT DROP [0:0]\n:FORWARD DROP [0:0]\n-A FORWARD -i docker0 -o docker0 -j DROP\n-A DOCKER ! -i br-1 -o br-1 -j DROP\n\
-            -A DOCKER-ISOLATION-STAGE-2 -o docker0 -j DROP\n-A PREROUTING -d 172.17.0.2/32 ! -i docker0 -j DROP\n\
-            -A DOCKER-USER -o docker0 -j REJECT\n-A PREROUTING -j ACCEPT";
+        let legacy = "*filter\n:INPUT DROP [0:0]\n:FORWARD DROP [0:0]\n-A FORWARD -i docker0 -o docker0 -j DROP\n\
+            -A DOCKER ! -i br-1 -o br-1 -j DROP\n-A DOCKER-ISOLATION-STAGE-2 -o docker0 -j DROP\n-A DOCKER-USER -o docker0 -j REJECT\n\
+            -A DOCKER-ISOLATION-STAGE-1 ! -s 172.19.0.0/16 -o br-2 -j DROP\n-A DOCKER-INGRESS -j RETURN\n-A FORWARD -j DOCKER-USER\n\
+            -A DOCKER-INGRESS -p tcp -m state --state RELATED,ESTABLISHED -m tcp --sport 80 -j ACCEPT\nCOMMIT\n\
+            *raw\n-A PREROUTING -d 172.17.0.2/32 ! -i docker0 -j DROP\n-A PREROUTING -d 127.0.0.1/32 ! -i lo -p tcp -m tcp --dport 80 -j DROP\n\
+            *nat\n-A OUTPUT ! -d 127.0.0.0/8 -m addrtype --dst-type LOCAL -j DOCKER\n-A DOCKER -i docker0 -j RETURN\n\
+            -A POSTROUTING -s 172.17.0.0/16 ! -o docker0 -j MASQUERADE\n\
+            -A DOCKER-INGRESS -p tcp -m tcp --dport 80 -j DNAT --to-destination 172.18.0.2:80";
         assert_eq!(Vec::from_iter(read(legacy)), ["DOCKER-USER", "INPUT"]);
         for rule in [
             "-A DOCKER -s 192.0.2.9/32 -i eth0 -j DROP",
             "-A DOCKER-BLOCK -s 192.0.2.9/32 -j DROP",
             "-A FORWARD -i eth0 -o docker0 -j DROP",
             "-A FORWARD -s 192.0.2.9/32 ! -i docker0 -o docker0 -j DROP",
+            "-A FORWARD -s 192.0.2.0/24 -j ACCEPT",
             "-A INPUT -i docker0 -j DROP",
+            "-A INPUT -p tcp -j f2b-web",
             "-A DOCKER-USER -j NFQUEUE",
             "chain bans {\nip saddr vmap @verdicts",
             "table ip docker_guard {\nchain bans {\ndrop",
             "table inet own {\nchain FORWARD {\ntype filter hook forward priority 0; policy drop;",
             "-A OUTPUT -m owner --uid-owner 65534 -j REJECT",
-            "-A PREROUTING -p tcp -m tcp --dport 81 -j REDIRECT --to-ports 80",
+            "*nat\n-A PREROUTING -p tcp -m tcp --dport 81 -j REDIRECT --to-ports 80",
+            "*nat\n-A PREROUTING -i eth0 -p tcp -m tcp --dport 80 -j ACCEPT",
+            "*nat\n-A DOCKER -p tcp -m tcp --dport 80 -j RETURN",
+            "*raw\n-A PREROUTING -p tcp -j NOTRACK",
+            "*mangle\n-A PREROUTING -j MARK --set-xmark 0x1/0xffffffff",
         ] {
             assert_eq!(read(rule).len(), 1, "{rule}");
         }

@@ -7,6 +7,8 @@ const REFUSALS: [&str; 3] = ["blackhole", "prohibit", "unreachable"];
 const OWN_METRIC: &str = "4294967295";
 /// That of netd's routing rules.
 const OWN_PROTOCOL: &str = "110";
+/// That of netd's filters, on kernels without tcx.
+const OWN_PRIORITY: &str = " pref 50000 bpf";
 /// The mark of the policies of the swarm's encrypted networks.
 const OVERLAY_MARK: &str = "0xd0c4e3";
 
@@ -20,24 +22,53 @@ pub(super) async fn restrictions() -> Vec<String> {
         ("ip", "-4 rule", is_added_rule),
         ("ip", "-6 rule", is_added_rule),
         ("ip", "xfrm policy", is_required_policy),
-        ("tc", "qdisc", |it| it.starts_with("qdisc ingress")),
+        ("tc", "qdisc", is_shaping_bridge),
     ];
     let mut found = Vec::new();
     for (program, args, restricts) in kinds {
-        let mut listing = Command::new(program);
-        // A kernel without IPv6 or IPsec makes it fail, and has no such entries.
-        let Ok(output) = listing.arg("-oneline").args(args.split(' ')).output().await else {
+        let Some(lines) = listing(program, args).await else {
             return vec![format!(
                 "any that it has, which only the missing `{program}` shows"
             )];
         };
-        let lines = String::from_utf8_lossy(&output.stdout).replace('\\', "");
-        let first = lines.lines().find(|it| restricts(it));
-        found.extend(
-            first.map(|it| format!("`{}`", Vec::from_iter(it.split_whitespace()).join(" "))),
-        );
+        found.extend(example(&lines, restricts));
+    }
+    let qdiscs = listing("tc", "qdisc").await.unwrap_or_default();
+    for device in qdiscs.lines().filter_map(filtered_device) {
+        for direction in ["ingress", "egress"] {
+            let filters = listing("tc", &format!("filter show dev {device} {direction}")).await;
+            found.extend(example(&filters.unwrap_or_default(), is_added_filter));
+        }
     }
     found
+}
+
+/// A kernel without IPv6 or IPsec makes the program fail, and has no such entries.
+async fn listing(program: &str, args: &str) -> Option<String> {
+    let mut command = Command::new(program);
+    let output = command.arg("-oneline").args(args.split(' ')).output();
+    Some(String::from_utf8_lossy(&output.await.ok()?.stdout).replace('\\', ""))
+}
+
+fn example(lines: &str, restricts: Test) -> Option<String> {
+    let words = Vec::from_iter(lines.lines().find(|it| restricts(it))?.split_whitespace());
+    Some(format!("`{}`", words.join(" ")))
+}
+
+fn is_shaping_bridge(qdisc: &str) -> bool {
+    matches!(Vec::from_iter(qdisc.split_whitespace())[..], [_, kind, _, "dev", device, ..]
+        if kind != "noqueue" && (device.starts_with("docker") || device.starts_with("br-")))
+}
+
+fn filtered_device(qdisc: &str) -> Option<&str> {
+    match Vec::from_iter(qdisc.split_whitespace())[..] {
+        [_, "ingress" | "clsact", _, "dev", device, ..] => Some(device),
+        _ => None,
+    }
+}
+
+fn is_added_filter(line: &str) -> bool {
+    line.starts_with("filter") && !line.contains(OWN_PRIORITY)
 }
 
 fn is_refusing_route(line: &str) -> bool {
@@ -87,5 +118,17 @@ mod tests {
             "socket in",
         ];
         assert_eq!(policies.map(is_required_policy), [true, false, false]);
+        let qdiscs = [
+            "qdisc tbf 8001: dev docker_gwbridge root",
+            "qdisc noqueue 0: dev docker0 root",
+            "qdisc clsact ffff: dev eth0 parent ffff:fff1",
+        ];
+        assert_eq!(qdiscs.map(is_shaping_bridge), [true, false, false]);
+        assert_eq!(qdiscs.map(filtered_device), [None, None, Some("eth0")]);
+        let filters = [
+            "filter protocol ip pref 1 u32 chain 0",
+            "filter protocol all pref 50000 bpf chain 0",
+        ];
+        assert_eq!(filters.map(is_added_filter), [true, false]);
     }
 }

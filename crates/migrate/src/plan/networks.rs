@@ -1,9 +1,12 @@
 //! The addresses that netd has for itself, against the swarm's networks.
 
+use api::cluster::NetworkSpec;
 use ipnetwork::IpNetwork;
+use model::spec::STACK_LABEL;
 use serde_json::Value;
 
 use crate::objects::{items, text};
+use crate::survey::{Survey, attachments};
 
 pub(crate) fn subnets(network: &Value) -> Vec<IpNetwork> {
     let all = items(&network["IPAM"]["Config"]).iter();
@@ -49,4 +52,24 @@ pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<String> {
             .all(|it| own[it] == network[it])
         && (network["Options"]["encrypted"].is_null() || !own["Options"]["encrypted"].is_null());
     (!is_same).then(|| format!("netd has a network {name} with other settings: remove it there"))
+}
+
+/// Whether a refused deploy has left netd's `own` network: no service has it, and only its addresses differ from the swarm's.
+pub(crate) fn is_leftover(own: &Value, survey: &Survey) -> bool {
+    let options = |it: &Value| {
+        let mut all = it["Options"].as_object().cloned().unwrap_or_default();
+        all.remove(NetworkSpec::VXLAN_IDS);
+        all
+    };
+    let is_twin = |theirs: &Value| {
+        ["Name", "Driver", "Internal", "Attachable", "Labels"]
+            .iter()
+            .all(|it| own[it] == theirs[it])
+            && options(own) == options(theirs)
+            && network_conflict(theirs, own).is_some()
+    };
+    let mut used = survey.own.iter().flat_map(|it| attachments(&it.spec));
+    own["Labels"][STACK_LABEL].is_string()
+        && survey.networks.values().any(is_twin)
+        && used.all(|it| it["Target"] != own["Id"])
 }

@@ -208,7 +208,7 @@ fn differences(group: &Group) -> Vec<String> {
         ),
         (
             !group.volumes().is_empty(),
-            "volumes leave dockerd's directory for netd's state directory: point the host's backups there, and pause jobs that prune dockerd's containers on nodes without catatonit",
+            "volumes leave dockerd's directory for netd's state directory: point the host's backups there",
         ),
     ];
     let due = all
@@ -237,7 +237,7 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
         remarks.object(options, name, format!("{node}: netd does not take the {name} of dockerd for its tasks: first state it in netd's settings or in the services, as docs/migrating.md says"));
     }
     if !facts.chains.is_empty() && waiting().next().is_some() {
-        remarks.object(options, "chains", format!("{node}: the firewall refuses or translates packets in {}, and no rule holds for netd's published ports, nor one about dockerd's bridges or subnets for the outbound traffic of its tasks: see the labels netd.ports.from and netd.allow.to", list(&facts.chains)));
+        remarks.object(options, "chains", format!("{node}: the firewall has rules of its own in {}, and none holds for netd's published ports, nor one about dockerd's bridges or subnets for the outbound traffic of its tasks: see the labels netd.ports.from and netd.allow.to", list(&facts.chains)));
     }
     if !facts.routing.is_empty() && waiting().next().is_some() {
         remarks.object(options, "routes", format!("{node}: it has routes, routing rules, IPsec policies or filters such as {}, and netd's published ports and tasks may get past their restrictions: see the labels netd.ports.from and netd.allow.to", list(&facts.routing)));
