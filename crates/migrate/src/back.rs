@@ -1,6 +1,7 @@
 //! `back`: from netd to the swarm, with all that has been written meanwhile.
 
 mod check;
+mod placements;
 mod settings;
 mod volumes;
 
@@ -11,11 +12,12 @@ use std::time::Duration;
 use api::{NodeApi as _, Resource};
 use model::steering::Handover;
 
+use self::placements::local_volumes;
 use crate::data::{idle_copies, other_copies};
 use crate::error::{Result, found, obstacles, refuse};
 use crate::holders::user_of;
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
-use crate::objects::{Object, service_of_task};
+use crate::objects::service_of_task;
 use crate::plan::{groups, select};
 use crate::room::start_order;
 use crate::session::Migration;
@@ -70,10 +72,7 @@ impl Migration {
                     journal.write(&self.netd).await?;
                 }
                 self.check_unchanged(group).await?;
-                if group.phase == Phase::Moved {
-                    self.make_way(group).await?;
-                }
-                self.undo(&mut journal, group).await?;
+                self.return_group(&mut journal, group).await?;
                 for it in self.netd.cluster_volumes().await? {
                     if it.options.is_empty()
                         && group.volumes().iter().any(|copy| copy.name == it.name)
@@ -93,34 +92,45 @@ impl Migration {
         .await
     }
 
+    /// A group that does not get as far as the stop of netd's tasks gets its guards again.
+    async fn return_group(&self, journal: &mut Journal, group: &mut Group) -> Result<()> {
+        if group.phase != Phase::Moved {
+            return self.undo(journal, group).await;
+        }
+        let (survey, moved) = (self.survey().await?, group.clone());
+        let mut found = group.clone();
+        self.find_volumes(&survey, &mut found).await?;
+        let returning = async {
+            self.make_way(&survey, &found).await?;
+            self.undo(journal, group).await
+        };
+        let returned = Box::pin(returning).await;
+        if returned.is_err() && group.phase == Phase::Moved {
+            let ended = self.end_holds(&survey, &found).await;
+            if let Err(fault) = self.add_guards(&moved).await.and(ended) {
+                (self.report)(format!(
+                    "dockerd may mount empty volumes of {} until the next `move` or `back`: {fault}",
+                    group.name()
+                ));
+            }
+            (self.report)(format!("{}: still runs in netd", group.name()));
+        }
+        returned
+    }
+
     /// Does dockerd's part of a return while netd's tasks still run, so that a fault there stops none of them.
-    async fn make_way(&self, moved: &Group) -> Result<()> {
-        let (survey, mut group) = (self.survey().await?, moved.clone());
-        self.find_volumes(&survey, &mut group).await?;
+    async fn make_way(&self, survey: &Survey, group: &Group) -> Result<()> {
         if !group.stops_first {
             return Ok(());
         }
+        self.park(survey, group).await?;
+        self.remove_guards(group).await?;
         let reserve = |copy: &VolumeCopy, service| Step::Reserve {
             name: copy.name.clone(),
             service,
         };
-        let making = async {
-            self.park(&survey, &group).await?;
-            self.remove_guards(&group).await?;
-            self.start_holders(&survey, &group, reserve).await
-        };
-        let Err(error) = Box::pin(making).await else {
-            return Ok(());
-        };
-        let restored = self.end_holds(&survey, &group).await;
-        if let Err(fault) = self.add_guards(moved).await.and(restored) {
-            (self.report)(format!(
-                "dockerd may mount empty volumes of {} until the next `move` or `back`: {fault}",
-                group.name()
-            ));
-        }
-        (self.report)(format!("{}: still runs in netd", group.name()));
-        Err(error)
+        self.start_holders(survey, group, reserve).await?;
+        self.check_unchanged(group).await
     }
 
     /// Leads a group from any phase to the swarm.
@@ -128,6 +138,9 @@ impl Migration {
         // A short limit for netd's tasks must not cut off the way back.
         let patient = self.with_timeout(self.options.timeout.max(MIN_TIMEOUT));
         let undone = Box::pin(patient.try_undo(journal, group)).await;
+        if group.phase == Phase::Moved {
+            return undone;
+        }
         undone.map_err(|it| group.unfinished(it))
     }
 
@@ -326,24 +339,18 @@ impl Migration {
         self.until(async || self.unsteady_tasks(swarm, group).await)
             .await?;
         // A rollback must not park it again. Any sooner, this would leave a pending task of dockerd 20.10 pending for good.
-        let now = self.survey().await?;
-        for service in now.services.iter().filter(|it| group.has(&it.id)) {
-            let member = &group.services[service.name()];
-            let runs = now.healthy.contains(&service.id) && !now.unhealthy.contains(&service.id);
-            let local = member.volumes.iter();
-            let local =
-                Vec::from_iter(local.filter(|it| !spec::is_remote(&service.spec, &it.name)));
-            if !spec::is_job(&service.spec) {
-                if runs || local.is_empty() {
-                    self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
-                        .await?;
-                }
-                self.update(swarm, &service.id, spec::rejoin_stack).await?;
+        for service in self.services(swarm, group).await? {
+            if spec::is_job(&service.spec) {
+                continue;
             }
-            let remarks = local.into_iter().filter_map(|it| remark(service, it, runs));
-            remarks.for_each(self.report);
+            if local_volumes(&service, group).is_empty() {
+                self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
+                    .await?;
+            }
+            self.update(swarm, &service.id, spec::rejoin_stack).await?;
         }
         self.await_listeners(swarm, survey, group).await?;
+        self.free_placements(group).await?;
         if !group.stops_first {
             // Swarm's mesh learns of tasks by gossip.
             self.drain(group).await?;
@@ -398,26 +405,4 @@ fn stopped_part(survey: &Survey, own: &[api::Volume], group: &mut Group) -> Grou
         member.volumes.clear();
     }
     part
-}
-
-/// A sentence about a returned volume. A service that `runs` has its own constraints again.
-fn remark(service: &Object, volume: &VolumeCopy, runs: bool) -> Option<String> {
-    let (name, node) = (service.name(), &volume.node);
-    if let Some(path) = &volume.unnamed_at {
-        return Some(format!(
-            "{name} has its files at {path} on {node}: its Compose file needs `{}:{path}` as an external volume, or a deploy starts it with an empty one",
-            volume.name
-        ));
-    }
-    let placement = if spec::is_job(&service.spec) {
-        "its next run needs a constraint for that node"
-    } else if !runs {
-        "it has no task, and a constraint keeps that node until its next deploy"
-    } else if spec::constraints(&service.spec).next().is_none() {
-        "as before the move, no constraint keeps its later tasks there"
-    } else {
-        return None;
-    };
-    (!spec::is_global(&service.spec))
-        .then(|| format!("{name} has volume {} on {node}: {placement}", volume.name))
 }

@@ -158,6 +158,11 @@ impl Migration {
             self.prepare_group(&survey, &secrets, group).await?;
         }
         for group in &mut waiting {
+            // Copies and earlier groups have taken time.
+            let left = self.services(Side::Swarm(survey.manager()), group).await?;
+            if left.len() < group.services.len() {
+                return Err(changed_meanwhile(group));
+            }
             self.note_listeners(&survey, group).await?;
             journal.enter(&self.netd, group, Phase::Starting).await?;
             let moving = async {
@@ -171,10 +176,7 @@ impl Migration {
                 if !is_current(group, &now)
                     || !neighbours(group, &now).is_subset(&neighbours(group, &survey))
                 {
-                    return Err(Error::blocked(format!(
-                        "{} has changed in the swarm meanwhile: try again",
-                        group.name()
-                    )));
+                    return Err(changed_meanwhile(group));
                 }
                 if group.stops_first {
                     // Earlier groups have taken time, and room.
@@ -388,10 +390,10 @@ impl Migration {
                     .any(|it| it.service == *name && user.contains(&it.id))
             };
             let idle = member.volumes.iter().filter(|copy| {
-                // Replicas may gather on fewer nodes.
+                // Replicas may gather on fewer nodes, unless that leaves files behind.
+                let may_gather = member.replicas > Some(1) && !copy.had_files;
                 let is_copy = |it: &&api::Volume| {
-                    it.name == copy.name
-                        && (member.replicas > Some(1) || it.node.as_ref() == Some(&copy.node))
+                    it.name == copy.name && (may_gather || it.node.as_ref() == Some(&copy.node))
                 };
                 member
                     .mounted
@@ -443,6 +445,13 @@ impl Migration {
         })
         .await
     }
+}
+
+fn changed_meanwhile(group: &Group) -> Error {
+    Error::blocked(format!(
+        "{} has changed in the swarm meanwhile: try again",
+        group.name()
+    ))
 }
 
 /// Whether the swarm's services have the specs, and running ones the image, nodes and volumes, that the journal says.

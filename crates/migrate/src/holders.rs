@@ -4,17 +4,19 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 use api::Client;
 use api::cluster::Node;
 use futures_util::future::try_join_all;
 use model::spec::clean_path;
 use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::engine::Call;
 use crate::error::{Error, Result, found, refuse};
 use crate::journal::{Group, VolumeCopy};
-use crate::objects::{Container, MountPoint, Object, Volume, is_unnamed};
+use crate::objects::{Container, MountPoint, Object, Volume, is_unnamed, text};
 use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
@@ -23,6 +25,8 @@ use crate::survey::{Machine, Survey};
 
 /// It has no files, and unlike the images of services no volumes or labels.
 const EMPTY_IMAGE: &str = "netd-migrate-holder";
+/// The label with the name of the volume that a running holder keeps.
+const HELD: &str = "netd.migrate.volume";
 /// A static program that can wait in that image. The package recommends it.
 const PAUSE: &str = "/usr/bin/catatonit";
 
@@ -154,13 +158,17 @@ impl Migration {
         Ok(())
     }
 
-    /// Undoes that, once they have left.
+    /// Undoes that, once they have left. A node may have left since, too.
     pub(crate) async fn end_holds(&self, survey: &Survey, group: &Group) -> Result<()> {
         for copy in group.volumes() {
-            let node = &survey.machine(&copy.node)?.node;
+            let Ok(Machine { node, .. }) = survey.machine(&copy.node) else {
+                continue;
+            };
             for volume in BTreeSet::from([&copy.source, &copy.name]) {
-                let call = Call::delete(format!("/containers/{}?force=1", holder_name(volume)));
-                found(self.dockerd::<Value>(node, call).await)?;
+                let holders: Vec<Container> = self.dockerd(node, holders_of(volume)).await?;
+                for it in holders {
+                    found(self.dockerd::<Value>(node, removal(&it)).await)?;
+                }
             }
         }
         Ok(())
@@ -198,13 +206,7 @@ impl Migration {
                     ));
                     continue;
                 }
-                found(
-                    self.dockerd::<Value>(
-                        &machine.node,
-                        Call::delete(format!("/containers/{}?force=1", holder.id)),
-                    )
-                    .await,
-                )?;
+                found(self.dockerd::<Value>(&machine.node, removal(holder)).await)?;
             }
         }
         Ok(())
@@ -222,12 +224,14 @@ fn import_empty_image() -> Call {
     Call::post_nothing(format!("/images/create?fromSrc=-&repo={EMPTY_IMAGE}"))
 }
 
-/// Without the volume's name: scripts find tasks by `docker ps --filter name=`.
-fn holder_name(volume: &str) -> String {
-    format!(
-        "netd-migrate.{}",
-        xxhash_rust::xxh3::xxh3_64(volume.as_bytes())
-    )
+fn holders_of(volume: &str) -> Call {
+    Call::get(format!(
+        "/containers/json?all=1&filters=%7B%22label%22:%5B%22{HELD}={volume}%22%5D%7D"
+    ))
+}
+
+fn removal(holder: &Container) -> Call {
+    Call::delete(format!("/containers/{}?force=1", holder.id))
 }
 
 fn exposure(node: &str, cause: &str) -> String {
@@ -237,44 +241,52 @@ fn exposure(node: &str, cause: &str) -> String {
 }
 
 /// Returns dockerd's error. One that cannot start still holds its volume against all but a prune of containers.
-pub(crate) async fn start_holder(dockerd: &Client, volume: &str) -> Option<String> {
-    let start = Call::post_nothing(format!("/containers/{}/start", holder_name(volume)));
+pub(crate) async fn start_holder(dockerd: &Client, id: &str) -> Option<String> {
+    let start = Call::post_nothing(format!("/containers/{id}/start"));
     let error = start.to::<Value>(dockerd).await.err()?;
     // It runs already.
     (error.status() != Some(304)).then(|| error.to_string())
 }
 
-/// Creates the holder of a volume, unless it runs.
-pub(crate) async fn hold_volume(dockerd: &Client, volume: &str, service: &String) -> Result<()> {
-    let name = holder_name(volume);
-    let ask = async |path: String| found(Call::get(path).to::<Value>(dockerd).await);
-    if let Some(known) = ask(format!("/containers/{name}/json")).await? {
-        if known["State"]["Running"] == true {
-            return Ok(());
-        }
-        // The node may have got the program since.
-        let removal = Call::delete(format!("/containers/{name}?force=1"));
-        removal.to::<Value>(dockerd).await?;
+/// Creates the holder of a volume, unless it runs. Returns its ID.
+pub(crate) async fn hold_volume(
+    dockerd: &Client,
+    volume: &str,
+    service: &String,
+) -> Result<String> {
+    let known: Vec<Container> = holders_of(volume).to(dockerd).await?;
+    if let Some(running) = known.iter().find(|it| it.state == "running") {
+        return Ok(running.id.clone());
     }
+    let ask = async |path: String| found(Call::get(path).to::<Value>(dockerd).await);
+    // Scripts find tasks by parts of names, and dockerd keeps that of a container which it has failed to create.
+    let unique = format!("{volume} {:?}", SystemTime::now());
+    let name = format!("netd-migrate.{}", xxh3_64(unique.as_bytes()));
     if ask(format!("/images/{EMPTY_IMAGE}/json")).await?.is_none() {
         import_empty_image().to::<Value>(dockerd).await?;
     }
     let create = async |mounts: Vec<Value>| {
         let mut spec = never_started(EMPTY_IMAGE, Some(service), mounts.into_iter());
         spec["Entrypoint"] = json!(["/pause", "-P"]);
+        spec["Labels"][HELD] = json!(volume);
         spec["User"] = json!("65534:65534");
         spec["HostConfig"]["LogConfig"] = json!({"Type": "none"});
         spec["HostConfig"]["RestartPolicy"] = json!({"Name": "unless-stopped"});
         let call = Call::post(format!("/containers/create?name={name}"), spec);
-        call.to::<Value>(dockerd).await.map(drop)
+        call.to::<Value>(dockerd).await
     };
     let volume = json!({"Type": "volume", "Source": volume, "Target": "/volume", "ReadOnly": true, "VolumeOptions": {"NoCopy": true}});
     let pause = json!({"Type": "bind", "Source": PAUSE, "Target": "/pause", "ReadOnly": true});
     // dockerd refuses the bind if it does not see that file.
-    match create(vec![volume.clone(), pause]).await {
-        Err(Error::Refused { .. }) => create(vec![volume]).await,
-        created => created,
+    let created = match create(vec![volume.clone(), pause]).await {
+        Err(Error::Refused { .. }) => create(vec![volume]).await?,
+        created => created?,
+    };
+    // The node may have got the program since.
+    for stopped in known {
+        found(removal(&stopped).to::<Value>(dockerd).await)?;
     }
+    Ok(text(&created["Id"]).to_owned())
 }
 
 /// A holder with the image and some volumes of a task.

@@ -31,6 +31,7 @@ mod node;
 mod objects;
 mod order;
 mod plan;
+mod prefixes;
 mod prepare;
 #[cfg(target_os = "linux")]
 mod restore;

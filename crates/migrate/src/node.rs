@@ -7,6 +7,7 @@ mod firewall;
 mod raft;
 mod routing;
 mod scripts;
+mod settings;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -101,10 +102,10 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             json!(blocking("/".into(), missing).await?)
         }
         Step::Respell(paths) => json!(node.respell(paths).await?),
-        Step::Scripts {
-            services,
-            is_return,
-        } => json!(node.scripts(services, is_return).await?),
+        Step::Scripts { names, is_return } => json!(node.scripts(names, is_return).await?),
+        Step::Prefixes(it) => {
+            json!(blocking("/".into(), move |_| Ok(containers::stated_prefixes(&it))).await?)
+        }
         Step::ProxiedPorts(it) => {
             let ports = move |proc: &Path| containers::proxied_ports(proc, &it);
             json!(blocking("/proc".into(), ports).await?)
@@ -233,7 +234,7 @@ impl Daemons<'_> {
         loaded.ok_or_else(|| Error::blocked(format!("dockerd has sent an empty archive for {id}")))
     }
 
-    async fn scripts(&self, services: Vec<String>, is_return: bool) -> Result<Vec<String>> {
+    async fn scripts(&self, names: Vec<String>, is_return: bool) -> Result<Vec<String>> {
         let own = self.netd.host().await?.state_dir;
         let info: Value = Call::get("/info").to(&self.dockerd).await?;
         blocking(text(&info["DockerRootDir"]).into(), move |theirs| {
@@ -246,7 +247,7 @@ impl Daemons<'_> {
                 from,
                 to,
                 programs,
-                services: &services,
+                names: &names,
             };
             scripts::outdated(&departure, &scripts::PLACES)
         })
@@ -291,8 +292,8 @@ impl Daemons<'_> {
             && found(volume.to::<Volume>(&self.dockerd).await)?
                 .is_some_and(|it| it.options.is_empty())
         {
-            hold_volume(&self.dockerd, name, &service).await?;
-            return Ok(start_holder(&self.dockerd, name).await);
+            let holder = hold_volume(&self.dockerd, name, &service).await?;
+            return Ok(start_holder(&self.dockerd, &holder).await);
         }
         Ok(None)
     }
@@ -390,9 +391,10 @@ impl Daemons<'_> {
         if !target.options.is_empty() {
             return Ok(None);
         }
-        if let Some(service) = service {
-            hold_volume(&self.dockerd, name, &service).await?;
-        }
+        let holder = match service {
+            Some(service) => Some(hold_volume(&self.dockerd, name, &service).await?),
+            None => None,
+        };
         let own = self
             .netd
             .host()
@@ -403,8 +405,10 @@ impl Daemons<'_> {
             .join("_data");
         let giving = move |it: &Path| files::give(former.as_deref(), &own, it);
         let aside = blocking(target.mountpoint, giving).await?;
-        // The files have arrived, and their task is next.
-        let _ = start_holder(&self.dockerd, name).await;
+        if let Some(holder) = holder {
+            // The files have arrived, so a fault must not keep their task down.
+            let _ = start_holder(&self.dockerd, &holder).await;
+        }
         Ok(aside)
     }
 }

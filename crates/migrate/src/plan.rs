@@ -4,6 +4,7 @@ mod networks;
 mod nodes;
 mod servers;
 mod services;
+mod tasks;
 
 use std::collections::BTreeSet;
 
@@ -14,16 +15,15 @@ use serde_json::Value;
 pub(crate) use self::networks::{is_leftover, network_conflict, subnets};
 pub(crate) use self::nodes::split_watchers;
 pub(crate) use self::services::stated_texts;
-use crate::data::{foreign_users, locate, needed_paths, stray_volumes};
+use crate::data::{foreign_users, locate, stray_volumes};
 use crate::engine::Call;
 use crate::error::{Error, OFFER, Result, refuse};
 use crate::guards::{gaps, late_files};
-use crate::journal::{Group, Journal, Phase, VolumeCopy};
+use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::{Object, items, list, text};
 use crate::session::{Migration, Options};
 use crate::spec;
-use crate::step::Step;
-use crate::survey::{Machine, Survey};
+use crate::survey::Survey;
 use crate::switch::Side;
 
 pub(crate) const NO_JOURNAL: &str = "an earlier move has parked it, and the journal is gone: see with `netctl volume ls` whether netd has its data before you remove it anywhere";
@@ -289,6 +289,12 @@ fn later_events(group: &Group, survey: &Survey) -> Vec<String> {
     let mut notes = [gaps(group, survey), late_files(group, survey)].concat();
     notes.extend(changed(group, survey).map(|it| lost_change(it)));
     notes.extend(removed(group, survey).map(|it| it.1));
+    let is_lost =
+        |it: &(&String, &Member)| group.phase == Phase::Moved && survey.service(&it.1.id).is_none();
+    let lost = list(group.services.iter().filter(is_lost).map(|it| it.0));
+    if !lost.is_empty() {
+        notes.push(format!("{lost} has been removed only from the swarm: netd runs it, it cannot return, and a deploy to the swarm would start a twin"));
+    }
     let revived = list(revived(group, survey).map(Object::name));
     if !revived.is_empty() {
         notes.push(format!("something has started {revived} in the swarm again: point it at netd; `move` stops them, and copies none of its changes"));
@@ -453,58 +459,6 @@ impl Migration {
         let omitted = omitted
             .map(|it| format!("--stop-order lacks {it}, which would stop before its clients"));
         refuse(unknown.chain(omitted).collect())
-    }
-
-    /// The obstacles that only the nodes of a service's tasks can see.
-    async fn examine_tasks(
-        &self,
-        survey: &Survey,
-        service: &Object,
-        remarks: &mut Remarks,
-    ) -> Result<()> {
-        for (machine, task) in survey.tasks(&service.id) {
-            remarks
-                .blockers
-                .extend(self.missing_paths(service, machine).await?);
-            for port in items(&task.ports)
-                .iter()
-                .filter(|it| !["", "0.0.0.0", "::"].contains(&text(&it["IP"])))
-            {
-                remarks.object(&self.options, "binding", format!("its port {} answers only on {}, and would on all addresses in netd: give it the label netd.ports.from", port["PublicPort"], text(&port["IP"])));
-            }
-            if task.mounts.len() > 1 {
-                let step = Step::CoveredMounts(task.clone().into());
-                for point in self.on::<Vec<String>>(&machine.node, step).await? {
-                    remarks.object(&self.options, "covered", format!("by a link in its image, another mount covers the one at {point}, and netd may show other files there: save the files, and mount one volume at that path"));
-                }
-            }
-            if items(&task.ports).iter().any(|it| it["IP"] == "::") {
-                let step = Step::ProxiedPorts(task.clone().into());
-                for port in self.on::<Vec<u64>>(&machine.node, step).await? {
-                    remarks.object(&self.options, "ipv6", format!("its server has only IPv4, so port {port} would refuse IPv6 clients in netd: let it listen on `::`"));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// An obstacle if neither cluster could start another task of a service on a node.
-    pub(crate) async fn missing_paths(
-        &self,
-        service: &Object,
-        machine: &Machine,
-    ) -> Result<Option<String>> {
-        let mut paths = needed_paths(&service.spec, machine);
-        if !paths.is_empty() {
-            paths = self.on(&machine.node, Step::Missing(paths)).await?;
-        }
-        Ok((!paths.is_empty()).then(|| {
-            format!(
-                "a new task needs {}, which {} lacks",
-                list(paths),
-                machine.node.name
-            )
-        }))
     }
 
     /// Has netd check a spec, without the objects that only `prepare` brings.

@@ -198,12 +198,21 @@ impl Migration {
         secrets: &Secrets,
         is_wanted: impl Fn(&str) -> bool,
     ) -> Result<()> {
+        let own: Vec<Value> = Call::get("/networks").to(&self.netd).await?;
+        for it in own.iter().filter(|it| is_leftover(it, survey)) {
+            (self.report)(format!(
+                "removing netd's unused network {}",
+                text(&it["Name"])
+            ));
+            let removal = Call::delete(format!("/networks/{}", text(&it["Id"])));
+            removal.to::<Value>(&self.netd).await?;
+        }
         for (_, network) in survey
             .networks
             .iter()
             .filter(|(id, it)| is_wanted(id) && it["Name"] != "host")
         {
-            self.copy_network(survey, network).await?;
+            self.copy_network(network).await?;
         }
         for config in survey.configs.iter().filter(|it| is_wanted(&it.id)) {
             self.copy_data("config", config.spec.clone()).await?;
@@ -226,19 +235,14 @@ impl Migration {
         Ok(())
     }
 
-    async fn copy_network(&self, survey: &Survey, network: &Value) -> Result<()> {
+    async fn copy_network(&self, network: &Value) -> Result<()> {
         let name = text(&network["Name"]);
         if network["Driver"] != "overlay" {
             (self.report)(format!("network {name} is no overlay, and is not copied"));
             return Ok(());
         }
         if let Some(own) = self.own_network(network).await? {
-            if !is_leftover(&own, survey) {
-                return refuse(Vec::from_iter(network_conflict(network, &own)));
-            }
-            (self.report)(format!("replacing netd's unused network {name}"));
-            let removal = Call::delete(format!("/networks/{}", text(&own["Id"])));
-            removal.to::<Value>(&self.netd).await?;
+            return refuse(Vec::from_iter(network_conflict(network, &own)));
         }
         let fields = [
             "Name",

@@ -1,6 +1,7 @@
 //! The journal in a backup of netd's cluster. Its groups may have returned since, and would start in netd without their data.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use api::Client;
@@ -12,7 +13,7 @@ use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::journal::{Group, Journal};
 use crate::node::volumes;
-use crate::objects::{Object, Volume, list};
+use crate::objects::{Object, Volume, list, text};
 use crate::spec;
 
 /// The file in its directory by which dockerd knows that it is in a swarm.
@@ -97,7 +98,10 @@ async fn ask_swarm(journal: &Journal) -> Result<Option<Swarm>> {
         let Ok(Ok(info)) = timeout(TIMEOUT, Call::get("/info").to::<Value>(&dockerd)).await else {
             continue;
         };
-        has_answered = true;
+        // Where dockerd is stopped, netd may have its socket.
+        has_answered |= journal
+            .roots
+            .contains(Path::new(text(&info["DockerRootDir"])));
         if info["Swarm"]["LocalNodeState"] != "inactive" {
             is_in_swarm = true;
             let asking = async {

@@ -77,11 +77,10 @@ pub(crate) enum Step {
     Missing(Vec<String>),
     /// Returns those of these paths that lead by links or mounts to the volumes of a daemon, each with its spellings there.
     Respell(BTreeSet<String>),
-    /// Returns the host's scripts and schedules that would miss these services, or their volumes, after a move or a return.
-    Scripts {
-        services: Vec<String>,
-        is_return: bool,
-    },
+    /// Returns the host's scripts and schedules that would miss these stacks, services and volumes after a move or a return.
+    Scripts { names: Vec<String>, is_return: bool },
+    /// Returns the prefixes in each small file of settings that a container has by its mounts.
+    Prefixes(Box<Container>),
     /// Returns the ports of a container that IPv6 clients reach only by dockerd's proxy.
     ProxiedPorts(Box<Container>),
     /// Returns the places at which one mount of a container covers another.
@@ -117,6 +116,10 @@ pub(crate) struct Facts {
     pub(crate) image_bytes: BTreeMap<String, u64>,
     /// The keys of `daemon.json`.
     pub(crate) settings: Vec<String>,
+    /// The units of the mounts for which it waits at boot, and netd does not.
+    pub(crate) awaited_mounts: BTreeSet<String>,
+    /// Whether the node has an address in 2000::/3.
+    pub(crate) has_public_ipv6: bool,
     /// The names of restrictions that hold for its containers alone.
     pub(crate) restrictions: Vec<String>,
     /// The names of its other settings that change its containers, and that netd's do not match.

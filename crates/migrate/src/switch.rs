@@ -150,11 +150,20 @@ impl Migration {
             self.services(side, group).await?,
             self.call::<Vec<Value>>(side, Call::get("/tasks")).await?,
         );
+        let own = match side {
+            Side::Swarm(_) if services.len() < group.services.len() => {
+                self.services(Side::Netd, group).await?
+            }
+            Side::Swarm(_) | Side::Netd => Vec::new(),
+        };
         let lack = group.services.iter().filter_map(|(name, member)| {
             let service = services.iter().find(|it| it.name() == name);
             // The operator has removed it.
             if service.is_none() && matches!(side, Side::Swarm(_)) {
-                return None;
+                let is_left = own.iter().any(|it| it.name() == name);
+                return is_left.then(|| {
+                    format!("only netd has {name} now: keep it by `move`, or remove it there, too")
+                });
             }
             let (id, replicas) = (
                 service.map(|it| &it.id),

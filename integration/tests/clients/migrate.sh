@@ -84,6 +84,9 @@ vip=$(swarm service inspect -f '{{(index .Endpoint.VirtualIPs 0).Addr}}' meshed)
 bridge=$(swarm network inspect -f '{{(index .IPAM.Config 0).Gateway}}' docker_gwbridge)
 swarm service update -d --env-add "PEERS=${vip%/*},$bridge,10.0.0.0/8" meshed >/dev/null
 refuses "dockerd's bridges*in netd they keep their own addresses*the VIP of meshed" migrate move meshed
+ip -n "$LAB-n1" address add 2001:db8:9::1/128 dev lo
+refuses 'answer on the public IPv6 addresses of n1' migrate move meshed
+ip -n "$LAB-n1" address del 2001:db8:9::1/128 dev lo
 swarm service rm reading idle meshed >/dev/null
 start job --host host:host-gateway --mode replicated-job --mount "type=bind,src=$PWD/shared,dst=/shared" web:1 true
 refuses 'second writer of*shared*host-gateway is' migrate move job

@@ -2,17 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io, iter};
 
+use ipnetwork::IpNetwork;
 use model::FIRST_EPHEMERAL;
 use model::spec::{clean_path, holds_data};
 use serde_json::Value;
+use walkdir::{DirEntry, WalkDir};
 
+use super::files::crosses_mounts;
 use super::{Daemons, blocking};
 use crate::engine::Call;
 use crate::error::Result;
 use crate::objects::{Container, items, text};
+use crate::prefixes::prefixes;
 use crate::step::{Listener, Sender};
 
 const SELF: &str = "/proc/self";
@@ -92,6 +97,11 @@ pub(super) fn senders() -> BTreeSet<Sender> {
         .into_iter()
         .map(sender)
         .collect()
+}
+
+pub(super) fn has_public_ipv6() -> bool {
+    let addresses = read(Path::new(SELF).join("net/if_inet6"));
+    addresses.lines().any(|it| it.starts_with(['2', '3']))
 }
 
 pub(super) fn servers() -> BTreeSet<(u64, String)> {
@@ -239,6 +249,35 @@ fn covered(table: &str, sources: &[String]) -> BTreeSet<String> {
     hidden.map(|it| it.point.to_owned()).collect()
 }
 
+/// The prefixes in the files of settings near the top of a container's mounts, by their paths.
+pub(super) fn stated_prefixes(container: &Container) -> Vec<(PathBuf, Vec<IpNetwork>)> {
+    const ENDINGS: [&str; 9] = [
+        "", "cfg", "cnf", "conf", "ini", "json", "toml", "yaml", "yml",
+    ];
+    const MAX_BYTES: u64 = 256 << 10;
+    const MAX_ENTRIES: usize = 2000;
+    let entries = container.mounts.iter().flat_map(|mount| {
+        let walk = WalkDir::new(&mount.source)
+            .max_depth(2)
+            .same_file_system(true);
+        walk.into_iter().flatten().take(MAX_ENTRIES)
+    });
+    let is_settings = |it: &DirEntry| {
+        let ending = it.path().extension().unwrap_or_default();
+        (it.depth() == 0 || ENDINGS.iter().any(|it| ending == *it))
+            && fs::metadata(it.path())
+                .is_ok_and(|it| it.is_file() && (1..MAX_BYTES).contains(&it.len()))
+    };
+    let stated = entries.filter(is_settings).map(|it| {
+        let mut found = prefixes(&read(it.path().to_owned()));
+        found.retain(|it| it.prefix() < 32);
+        (it.into_path(), found)
+    });
+    stated
+        .filter(|it| !it.1.is_empty() && it.0.to_str().is_some())
+        .collect()
+}
+
 /// Links the logs of containers into a directory of dockerd's that outlives them. Returns that, if they have any.
 pub(super) async fn keep_logs(
     node: &Daemons<'_>,
@@ -265,6 +304,12 @@ fn link_logs(from: &Path, to: &Path) -> io::Result<bool> {
     for entry in entries.filter(|it| it.file_name().to_string_lossy().contains(".log")) {
         fs::create_dir_all(to)?;
         let kept = to.join(entry.file_name());
+        // A copy from before is shorter.
+        let place = |it: &Path| fs::metadata(it).map(|it| (it.dev(), it.ino()));
+        let is_copy = place(&kept).is_ok_and(|it| place(&entry.path()).is_ok_and(|own| own != it));
+        if is_copy && crosses_mounts(from, to) {
+            fs::remove_file(&kept)?;
+        }
         match fs::hard_link(entry.path(), &kept) {
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
                 fs::copy(entry.path(), kept)?;

@@ -9,14 +9,13 @@ use api::cluster::NetworkSpec;
 use ipnetwork::IpNetwork;
 use serde_json::{Value, json};
 
-use super::{Daemons, blocking, containers, files, firewall, routing};
+use super::{Daemons, blocking, containers, files, firewall, routing, settings};
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::objects::{Volume, items, text};
 use crate::step::{Facts, Holdings};
 
-const SETTINGS: &str = "/etc/docker/daemon.json";
-/// Its keys that change each container, and that `/info` does not show.
+/// The settings that change each container, and that `/info` does not show.
 const DEFAULTS: [&str; 7] = [
     "cgroup-parent",
     "default-shm-size",
@@ -80,11 +79,7 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
             Ok((volumes, free(&own)?, separate))
         })
         .await?;
-    let settings = match std::fs::read(SETTINGS) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Value::Null,
-        read => serde_json::from_slice(&read.map_err(Error::at(Path::new(SETTINGS)))?)
-            .unwrap_or_default(),
-    };
+    let (settings, keys) = settings::read()?;
     let (images, known) = (
         Call::get("/images/json")
             .to::<Vec<Value>>(&node.dockerd)
@@ -115,11 +110,9 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
         servers: containers::servers(),
         senders: containers::senders(),
         chains: firewall::foreign_chains().await,
-        settings: settings
-            .as_object()
-            .into_iter()
-            .flat_map(|it| it.keys().cloned())
-            .collect(),
+        settings: keys,
+        awaited_mounts: settings::awaited_mounts().await,
+        has_public_ipv6: containers::has_public_ipv6(),
         info,
         volumes,
         free_bytes,
@@ -225,7 +218,7 @@ fn defaults(
         // They name the server of such a driver, and netd does not show its own.
         (
             "log-opts",
-            !["json-file", "local"].contains(&their_driver) && settings["log-opts"].is_object(),
+            !["json-file", "local"].contains(&their_driver) && !settings["log-opts"].is_null(),
         ),
         ("default-runtime", has_other_runtime),
     ];

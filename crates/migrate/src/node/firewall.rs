@@ -11,11 +11,11 @@ const ISOLATION: [&str; 2] = ["DOCKER-ISOLATION", "DOCKER-INTERNAL"];
 /// The words by which iptables and nft name interfaces.
 const INTERFACES: [&str; 4] = ["-i", "-o", "iifname", "oifname"];
 /// Those of conditions on protocols and ports.
-const PORTS: [&str; 6] = ["-p", "l4proto", "dport", "-m", "xt", "tcp"];
+const PORTS: [&str; 7] = ["-p", "l4proto", "protocol", "dport", "-m", "xt", "tcp"];
 /// All words of dockerd's rules, but for numbers, addresses, and the names of chains and interfaces.
 const WORDS: &str = "! != # -a -d -i -j -m -o -p -s --ctstate --dport --dst-type --sport --src-type --state --to-destination \
     --to-source accept addrtype bytes conntrack counter ct daddr dnat dport drop established fib iifname ip ip6 jump l4proto lo \
-    local masquerade match meta oifname packets related return saddr sctp snat sport state target tcp to type udp xt";
+    local masquerade match meta oifname packets protocol related return saddr sctp snat sport state target tcp to type udp xt";
 
 /// The chains with such rules, or with a policy that drops packets. A missing program has none.
 pub(super) async fn foreign_chains() -> BTreeSet<String> {
@@ -63,8 +63,8 @@ fn read(rules: &str) -> BTreeSet<String> {
             ["type", _, "hook", .., last] => (open, Some(last)),
             _ => (open, None),
         };
-        let Some(chain) = chain.filter(|_| !table.starts_with("netd") && table != "docker-bridges")
-        else {
+        let is_of_daemon = table.split('-').next() == Some("netd") || table == "docker-bridges";
+        let Some(chain) = chain.filter(|_| !is_of_daemon) else {
             continue;
         };
         let is_iptables = ["ip", "ip6"].contains(&family);
@@ -112,7 +112,8 @@ impl Rule {
     fn is_of_daemons(&self, table: &str, chain: &str) -> bool {
         let mut pairs = self.words.windows(2);
         // Those of the swarm's encrypted networks.
-        if pairs.any(|it| it[0].ends_with("dport") && it[1] == "4789") {
+        if pairs.any(|it| it[0].ends_with("dport") && it[1] == "4789") || self.has(&["u32", "bpf"])
+        {
             return ["INPUT", "OUTPUT"].contains(&chain) && !self.has(&["-s", "saddr"]);
         }
         let is_known = |word: &String| {
@@ -137,9 +138,12 @@ impl Rule {
         match (table, chain) {
             ("nat", "POSTROUTING") => self.has(&["masquerade", "snat"]),
             _ if is_isolation => is_plain && !self.interfaces.is_empty() || self.has(&["return"]),
-            _ if self.has(&["-s", "saddr"]) => false,
+            _ if self.has(&["-s", "saddr"]) && !self.has(&["fe80::/10"]) => false,
             ("nat", _) if self.has(&["dnat"]) => is_dockers,
-            ("raw", "PREROUTING") => self.has(&["!", "!="]) && self.interfaces.len() == 1,
+            ("raw", "PREROUTING") => {
+                let is_other = |it: &[String]| it == ["!", "-i"] || it == ["iifname", "!="];
+                self.words.windows(2).any(is_other) && self.has(&["-d", "daddr"])
+            }
             _ if self.has(&["return"]) => is_dockers && is_plain && !self.has(&["-d", "daddr"]),
             ("nat", _) => self.words.iter().any(|it| it.starts_with("docker")),
             ("filter", _) if self.has(&["drop"]) => {
@@ -183,6 +187,8 @@ mod tests {
             "*nat\n-A PREROUTING -i eth0 -p tcp -m tcp --dport 80 -j ACCEPT",
             "*nat\n-A DOCKER -p tcp -m tcp --dport 80 -j RETURN",
             "*raw\n-A PREROUTING -p tcp -j NOTRACK",
+            "*raw\n-A PREROUTING ! -d 10.0.0.0/8 -i docker_gwbridge -j DROP",
+            "table netdev netdev_filter {\nchain bans {\ndrop",
             "*mangle\n-A PREROUTING -j MARK --set-xmark 0x1/0xffffffff",
         ] {
             assert_eq!(read(rule).len(), 1, "{rule}");

@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::Remarks;
 use crate::engine::Call;
 use crate::error::{Error, Result};
-use crate::journal::{Group, Member, Phase};
+use crate::journal::{Group, Phase};
 use crate::objects::{Object, list, text};
 use crate::session::{Migration, Options};
 use crate::spec;
@@ -87,17 +87,21 @@ impl Migration {
         group: &Group,
         remarks: &mut Remarks,
     ) -> Result<()> {
-        let members = group.services.values().filter(|_| group.stops_first);
-        for node in BTreeSet::from_iter(members.flat_map(Member::data_nodes)) {
-            let Ok(machine) = survey.machine(node) else {
-                continue;
-            };
+        let volumes = group.volumes().into_iter().map(|it| &it.name);
+        let names = group
+            .stacks
+            .iter()
+            .chain(group.services.keys())
+            .chain(volumes);
+        let names = Vec::from_iter(names.cloned());
+        for (_, machine) in survey.members().filter(|_| group.stops_first) {
+            let node = &machine.node.name;
             let step = Step::Scripts {
-                services: group.services.keys().cloned().collect(),
+                names: names.clone(),
                 is_return: group.phase != Phase::Swarm,
             };
             for script in self.on::<Vec<String>>(&machine.node, step).await? {
-                remarks.object(&self.options, "scripts", format!("{node}: {script} looks for volumes or tasks in the daemon that they leave, and a backup would succeed without their data: let it look in both"));
+                remarks.object(&self.options, "scripts", format!("{node}: {script} looks for volumes or services in the daemon that they leave, and a backup would succeed without their data: let it look in both"));
             }
         }
         Ok(())
@@ -241,6 +245,9 @@ fn examine(machine: &Machine, groups: &[Group], options: &Options, remarks: &mut
     }
     if !facts.routing.is_empty() && waiting().next().is_some() {
         remarks.object(options, "routes", format!("{node}: it has routes, routing rules, IPsec policies or filters such as {}, and netd's published ports and tasks may get past their restrictions: see the labels netd.ports.from and netd.allow.to", list(&facts.routing)));
+    }
+    if !facts.awaited_mounts.is_empty() && waiting().next().is_some() {
+        remarks.object(options, "mounts", format!("{node}: only dockerd waits for {} at boot, so netd's tasks could start on empty directories: add RequiresMountsFor= to netd.service", list(&facts.awaited_mounts)));
     }
     if facts.has_linked_volumes
         && waiting()

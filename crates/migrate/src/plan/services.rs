@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use api::cluster::NetworkSpec;
 use serde_json::{Value, json};
 
+pub(super) use self::addresses::{is_in_mesh, lost_trust};
 pub(super) use self::contents::replaced_configs;
 pub(crate) use self::contents::stated_texts;
 use super::Remarks;

@@ -4,17 +4,21 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use ipnetwork::IpNetwork;
+use model::spec::ServiceSpec;
 
 use super::{Check, stated_texts};
-use crate::objects::{items, text};
+use crate::objects::{Object, items, list, text};
 use crate::plan::subnets;
+use crate::prefixes::prefixes;
 use crate::spec;
 use crate::step::Listener;
+use crate::survey::Survey;
 
 impl Check<'_> {
     pub(super) fn addresses(&mut self) {
         let (service, survey) = (self.service, self.survey);
-        let stated = prefixes(&stated_texts(service, survey));
+        let texts = stated_texts(service, survey);
+        let stated = prefixes(&texts);
         let hosts = stated
             .iter()
             .filter(|it| it.prefix() == 32)
@@ -28,7 +32,7 @@ impl Check<'_> {
         self.gateways(&peers);
         if !is_on_host {
             self.hidden_servers(peers);
-            self.servers_of_nodes();
+            self.servers_of_nodes(&hosts, &texts);
         }
         for other in &survey.services {
             let vips = items(&other.endpoint["VirtualIPs"]).iter();
@@ -45,21 +49,28 @@ impl Check<'_> {
                 );
             }
         }
-        let is_in_mesh = items(&service.endpoint["Ports"])
-            .iter()
-            .any(|it| it["PublishMode"] != "host");
-        let mut ingress = survey
-            .ingress
-            .iter()
-            .flat_map(subnets)
-            .filter(|_| is_in_mesh);
-        let trusted = ingress.find_map(|subnet| {
-            stated.iter().find(|it| {
-                it.prefix() < 32 && (it.contains(subnet.network()) || subnet.contains(it.ip()))
-            })
-        });
-        if let Some(prefix) = trusted {
-            self.remarks.object(self.options, "clients", format!("it names {prefix}, from which the swarm's mesh brings all clients, and in netd they keep their own addresses: first admit those, or trust their proxies"));
+        self.mesh(&texts);
+    }
+
+    /// The swarm's mesh serves only IPv4, and hides the addresses of clients.
+    fn mesh(&mut self, texts: &str) {
+        let (service, survey) = (self.service, self.survey);
+        if !is_in_mesh(service) {
+            return;
+        }
+        let labels = [&service.spec, spec::container(&service.spec)].map(|it| &it["Labels"]);
+        let stated = prefixes(&format!("{texts}\n{}\n{}", labels[0], labels[1]));
+        if let Some(reason) = lost_trust(survey, &stated, "it") {
+            self.remarks.object(self.options, "clients", reason);
+        }
+        let public = survey.members().filter(|it| it.1.facts.has_public_ipv6);
+        let public = list(public.map(|it| &it.1.node.name));
+        if !public.is_empty()
+            && labels
+                .iter()
+                .all(|it| it[ServiceSpec::PORTS_FROM].is_null())
+        {
+            self.remarks.object(self.options, "exposed", format!("its ports would also answer on the public IPv6 addresses of {public}: to keep them closed, give it the label netd.ports.from=0.0.0.0/0"));
         }
     }
 
@@ -74,13 +85,21 @@ impl Check<'_> {
     }
 
     /// A node's own server sees the address of a local task, and may admit only those of dockerd.
-    fn servers_of_nodes(&mut self) {
+    fn servers_of_nodes(&mut self, hosts: &BTreeSet<IpAddr>, texts: &str) {
         let survey = self.survey;
         let published = survey.containers().flat_map(|it| items(&it.1.ports));
         let published = published.map(|it| &it["PublicPort"]);
         let services = survey.services.iter().chain(&survey.own);
         let meshed = services.flat_map(|it| items(&it.endpoint["Ports"]));
         let published = Vec::from_iter(published.chain(meshed.map(|it| &it["PublishedPort"])));
+        let mut numbers = texts.split(|it: char| !it.is_ascii_digit() && it != '.');
+        if !numbers.any(|it| {
+            it.parse::<u64>()
+                .is_ok_and(|port| published.iter().any(|it| **it == port))
+        }) && let Some(host) = hosts.iter().find(|it| survey.is_node(**it))
+        {
+            self.remarks.object(self.options, "sources", format!("it names the node {host}, whose servers may refuse it at its new address in 172.30.0.0/16: admit that range there"));
+        }
         let peers =
             Listener::of(&self.around.listeners, self.service.name()).flat_map(|it| &it.peers);
         for peer in peers.filter(|it| survey.is_node(it.ip())) {
@@ -118,33 +137,23 @@ impl Check<'_> {
     }
 }
 
-/// The IPv4 addresses and prefixes in a text. A bare one that ends with 0 is taken for a prefix of 24 bits.
-fn prefixes(text: &str) -> Vec<IpNetwork> {
-    let lines = text
-        .lines()
-        .filter(|it| !it.to_lowercase().starts_with("no_proxy="));
-    let words =
-        lines.flat_map(|it| it.split(|it: char| !it.is_ascii_digit() && !"./".contains(it)));
-    let read = |word: &str| {
-        let mut parts = word.trim_start_matches('/').split('/');
-        let address = parts.next()?.parse::<IpAddr>().ok()?;
-        let is_prefix = matches!(address, IpAddr::V4(it) if it.octets()[3] == 0);
-        // After the address of a host, it may be the number of a database.
-        let length = parts.next().and_then(|it| it.parse().ok()).unwrap_or(24);
-        let prefix = IpNetwork::new(address, if is_prefix { length } else { 32 });
-        prefix.ok().filter(|_| !address.is_unspecified())
-    };
-    words.filter_map(read).collect()
+pub(in crate::plan) fn is_in_mesh(service: &Object) -> bool {
+    let mut ports = items(&service.endpoint["Ports"]).iter();
+    ports.any(|it| it["PublishMode"] != "host")
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses_and_prefixes_are_found_in_urls_and_lists() {
-        let text = "redis://192.0.2.1/0 from 10.0.0.0/8;listen 0.0.0.0:80 allow 10.1.2.0 v1.2.3 0.0.0.0/0\nNO_PROXY=10.2.0.0/16";
-        let found = Vec::from_iter(prefixes(text).iter().map(ToString::to_string));
-        assert_eq!(found, ["192.0.2.1/32", "10.0.0.0/8", "10.1.2.0/24"]);
-    }
+/// An obstacle if a `source` has `stated` a prefix that covers the ingress network.
+pub(in crate::plan) fn lost_trust(
+    survey: &Survey,
+    stated: &[IpNetwork],
+    source: &str,
+) -> Option<String> {
+    let prefix = survey.ingress.iter().flat_map(subnets).find_map(|subnet| {
+        stated.iter().find(|it| {
+            it.prefix() < 32 && (it.contains(subnet.network()) || subnet.contains(it.ip()))
+        })
+    })?;
+    Some(format!(
+        "{source} names {prefix}, from which the swarm's mesh brings all clients, and in netd they keep their own addresses: first admit those, or trust their proxies"
+    ))
 }

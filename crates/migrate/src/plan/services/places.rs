@@ -63,16 +63,28 @@ impl<'a> Check<'a> {
             .volumes
             .iter()
             .any(|it| it.had_files && it.unnamed_at.is_none());
-        if !has_files
-            && !member.is_loose
-            && member.running > 0
-            && (1..self.allowed().count()).contains(&member.nodes.len())
+        let local = member.volumes.iter();
+        let local = local.filter(|it| !spec::is_remote(&self.service.spec, &it.name));
+        let is_followed = member.nodes.is_empty() && member.replicas == Some(1);
+        let nodes = BTreeSet::from_iter(
+            local
+                .filter(|_| is_followed)
+                .map(|it| &it.node)
+                .chain(&member.nodes),
+        );
+        if member.is_loose
+            || member.running == 0
+            || !(1..self.allowed().count()).contains(&nodes.len())
         {
-            let reason = format!(
-                "its mounts keep it on {}, and netd would not replace its tasks on other nodes after a failure: give it a constraint, or remove netd's after the move",
-                list(&member.nodes)
-            );
-            self.remarks.object(self.options, "failover", reason);
+            return;
+        }
+        let nodes = list(nodes);
+        if has_files || is_followed && member.volumes.iter().any(|it| it.had_files) {
+            self.note(format!("while {nodes} is down, netd lets it wait for its files; the swarm would start it without them"));
+        } else if is_followed {
+            self.remarks.object(self.options, "failover", format!("its empty volumes keep it on {nodes}, and netd would not replace its task on another node after a failure: give it a constraint"));
+        } else {
+            self.remarks.object(self.options, "failover", format!("its mounts keep it on {nodes}, and netd would not replace its tasks on other nodes after a failure: give it a constraint, or remove netd's after the move"));
         }
     }
 }
