@@ -129,3 +129,24 @@ async fn ask_swarm(journal: &Journal) -> Result<Option<Swarm>> {
     }
     Ok(None)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stopped_dockerd_of_a_swarm_and_an_unreadable_journal_are_refused() {
+        let root = tempfile::tempdir().unwrap();
+        let mut journal = Journal::default();
+        journal.groups.push(Group::default());
+        journal.roots.insert(root.path().to_owned());
+        let journal = serde_json::to_vec(&journal).unwrap();
+        assert!(matches!(returned(&journal).await, Ok((None, it)) if it.len() == 1));
+        fs::create_dir(root.path().join("swarm")).unwrap();
+        fs::write(root.path().join(MEMBERSHIP), "{}").unwrap();
+        assert!(matches!(returned(&journal).await, Err(Error::Blocked(_))));
+        assert!(matches!(returned(b"{").await, Err(Error::Malformed(_))));
+    }
+}

@@ -75,7 +75,11 @@ for kind in config secret; do
     refuses "$kind named has other data" migrate move again
     docker $kind rm named >/dev/null
     migrate move again >&2
-    [[ $kind == secret ]] || { swarm service rm again && docker service rm again; } >/dev/null
+    [[ $kind == secret ]] || {
+        swarm service rm again
+        prints '*again has been removed only from the swarm*' migrate status
+        docker service rm again
+    } >/dev/null
 done
 migrate back again >&2
 

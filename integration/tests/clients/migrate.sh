@@ -76,6 +76,8 @@ swarm config rm conf >/dev/null
 netctl config rm conf >/dev/null
 start reading --mount "type=bind,src=$PWD/shared,dst=/shared,readonly" --mount "type=bind,src=$PWD/docker.sock,dst=/socket,readonly" web:1
 eventually refuses "reading has Docker's socket*would not replace its tasks on other nodes" migrate move reading
+start mailer --env "SMTP_HOST=$NODE" --mount src=empty,dst=/cache web:1
+eventually refuses "it names the node $NODE*its empty volumes keep it on" migrate move mailer
 start idle --replicas 0 --constraint node.platform.os==linux --mount "type=bind,src=$PWD/shared,dst=/shared" web:1
 refuses 'not clear which node has the files of its binds' migrate move idle
 start meshed --replicas 0 --publish 8085:80 web:1
@@ -87,7 +89,7 @@ refuses "dockerd's bridges*in netd they keep their own addresses*the VIP of mesh
 ip -n "$LAB-n1" address add 2001:db8:9::1/128 dev lo
 refuses 'answer on the public IPv6 addresses of n1' migrate move meshed
 ip -n "$LAB-n1" address del 2001:db8:9::1/128 dev lo
-swarm service rm reading idle meshed >/dev/null
+swarm service rm reading mailer idle meshed >/dev/null
 start job --host host:host-gateway --mode replicated-job --mount "type=bind,src=$PWD/shared,dst=/shared" web:1 true
 refuses 'second writer of*shared*host-gateway is' migrate move job
 swarm network create -d overlay --internal -o com.docker.network.bridge.enable_icc=false closed >/dev/null

@@ -78,7 +78,8 @@ fn a_shop_moves_returns_and_moves_with_every_sale_although_netctl_is_killed() ->
         "($netctl config rm $($netctl config ls -q) 2>&1 || true) | grep 'migrate forget'",
     )?;
     ensure!(lab.migrate("forget").is_err());
-    lab.migrate("forget --ignore socket")?;
+    ensure!(lab.migrate("forget --ignore socket").is_err());
+    lab.migrate("forget --ignore socket,devices")?;
     super::run_in(
         &lab,
         "$netctl service create -d --name twin --mount src=left,dst=/data --image 127.0.0.1:1/web",

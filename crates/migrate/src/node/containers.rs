@@ -328,6 +328,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn prefixes_are_read_from_mounted_settings_but_not_from_logs() {
+        let place = tempfile::tempdir().unwrap();
+        for name in ["nginx.conf", "access.log"] {
+            fs::write(place.path().join(name), "allow 10.0.0.0/8; allow 10.1.2.3").unwrap();
+        }
+        let container = serde_json::json!({"Mounts": [{"Source": place.path()}]});
+        assert_eq!(
+            stated_prefixes(&serde_json::from_value(container).unwrap()),
+            [(
+                place.path().join("nginx.conf"),
+                vec!["10.0.0.0/8".parse().unwrap()]
+            )]
+        );
+    }
+
+    #[test]
     fn a_container_is_read_through_its_oldest_process() {
         let proc = tempfile::tempdir().unwrap();
         let process = |number: &str, start: Option<u64>| {
