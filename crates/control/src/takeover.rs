@@ -1,6 +1,6 @@
 //! The journal of `netctl migrate`, as far as its labels show it.
 
-use model::spec::{BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, SwarmClaim};
+use model::spec::{BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, SwarmClaim};
 
 use crate::object::Config;
 use crate::state::State;
@@ -30,9 +30,19 @@ impl State {
     /// Whether a return to the swarm would need this volume.
     #[must_use]
     pub fn is_borrowed(&self, volume: &str) -> bool {
-        let label = self
+        self.journal_lists(BORROWED_LABEL, volume)
+    }
+
+    /// Whether a return to the swarm is about to remove this service.
+    #[must_use]
+    pub fn is_leaving(&self, service: &str) -> bool {
+        self.journal_lists(LEAVING_LABEL, service)
+    }
+
+    fn journal_lists(&self, label: &str, name: &str) -> bool {
+        let names = self
             .takeover_journal()
-            .and_then(|it| it.spec.labels.get(BORROWED_LABEL));
-        label.is_some_and(|all| all.split(',').any(|it| it == volume))
+            .and_then(|it| it.spec.labels.get(label));
+        names.is_some_and(|all| all.split(',').any(|it| it == name))
     }
 }

@@ -129,8 +129,7 @@ impl Migration {
             name: copy.name.clone(),
             service,
         };
-        self.start_holders(survey, group, reserve).await?;
-        self.check_unchanged(group).await
+        self.start_holders(survey, group, reserve).await
     }
 
     /// Leads a group from any phase to the swarm.
@@ -191,8 +190,14 @@ impl Migration {
         if matches!(group.phase, Phase::Switching | Phase::Moved)
             || group.phase == Phase::Returning && is_in_netd
         {
+            let before = group.clone();
             self.find_volumes(survey, group).await?;
-            journal.enter(&self.netd, group, Phase::Returning).await?;
+            if group.stops_first && before.phase == Phase::Moved {
+                self.close(journal, group, Phase::Returning, before).await?;
+            } else {
+                group.is_leaving = group.stops_first;
+                journal.enter(&self.netd, group, Phase::Returning).await?;
+            }
         }
         if group.phase == Phase::Returning {
             if group.stops_first {
@@ -210,11 +215,30 @@ impl Migration {
         }
         if group.phase == Phase::Resuming {
             self.resume(survey, group).await?;
-            self.check_unchanged(group).await?;
+            let before = group.clone();
+            self.close(journal, group, Phase::Resuming, before).await?;
         }
         self.remove_services(survey, group).await?;
         self.release_volumes(group).await?;
         journal.enter(&self.netd, group, Phase::Swarm).await
+    }
+
+    /// Enters a phase in which netd refuses updates of the group. If one has come first, the group is as `before`.
+    async fn close(
+        &self,
+        journal: &mut Journal,
+        group: &mut Group,
+        phase: Phase,
+        before: Group,
+    ) -> Result<()> {
+        group.is_leaving = true;
+        journal.enter(&self.netd, group, phase).await?;
+        let checked = self.check_unchanged(group).await;
+        if checked.is_err() {
+            *group = before;
+            journal.enter(&self.netd, group, group.phase).await?;
+        }
+        checked
     }
 
     /// Without the node of a half-moved volume, an old copy or none would seem to be the data.
@@ -245,6 +269,7 @@ impl Migration {
 
     async fn remove_at_once(&self, survey: &Survey, group: &Group) -> Result<()> {
         for service in self.services(Side::Netd, group).await? {
+            self.check_hold().await?;
             self.netd.remove(Resource::Service, &service.id).await?;
         }
         // Binds have no record of their users, so the nodes are asked.

@@ -62,6 +62,10 @@ impl Call {
         }
     }
 
+    pub(crate) fn is_change(&self) -> bool {
+        self.method != "GET"
+    }
+
     pub(crate) fn with_login(self, login: Option<&String>) -> Self {
         Self {
             login: login.cloned(),

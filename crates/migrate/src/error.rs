@@ -33,6 +33,9 @@ pub enum Error {
     /// The operator has to act first.
     #[error("{}", .0.join("\n"))]
     Blocked(Vec<String>),
+    /// The command has lost its hold.
+    #[error("another `netctl migrate` has taken over")]
+    Displaced,
     /// A wait has reached the time limit.
     #[error("timed out: {0}")]
     Timeout(String),
@@ -80,7 +83,7 @@ impl Error {
     }
 
     pub(crate) const fn undoes_move(&self) -> bool {
-        !matches!(self, Self::Unguarded { .. })
+        !matches!(self, Self::Unguarded { .. } | Self::Displaced)
     }
 
     pub(crate) fn status(&self) -> Option<u16> {

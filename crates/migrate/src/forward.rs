@@ -238,6 +238,7 @@ impl Migration {
                 spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = Value::Null;
             }
             member.has_login = secrets.logins.contains_key(&member.id);
+            self.check_hold().await?;
             let created: Value = Call::post("/services/create", spec)
                 .with_login(secrets.logins.get(&member.id))
                 .to(&self.netd)
@@ -273,13 +274,6 @@ impl Migration {
         } else {
             self.await_tasks(Side::Netd, group).await?;
             self.hand_ports_to(Side::Netd, survey, group).await?;
-            for it in self.services(Side::Swarm(survey.manager()), group).await? {
-                if !spec::is_parked(&it.spec)
-                    && spec::replicas(&it.spec) != group.services[it.name()].replicas
-                {
-                    (self.report)(crate::plan::lost_change(it.name()));
-                }
-            }
             (self.report)(format!("{}: stopping the swarm's tasks", group.name()));
             self.park(survey, group).await?;
         }

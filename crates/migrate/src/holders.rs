@@ -98,10 +98,7 @@ impl Migration {
         // Each stop repeats this, and an undo too, so it has to fail before the first.
         let mut services = survey.services.clone();
         services.retain(|it| group.has(&it.id) && !spec::is_job(&it.spec));
-        let quiet = Self {
-            report: drop,
-            ..self.with_timeout(self.options.timeout)
-        };
+        let quiet = self.quiet();
         try_join_all(survey.members().map(|it| quiet.keep_files(it.1, &services))).await?;
         self.start_holders(survey, group, |copy, service| Step::Hold {
             name: copy.source.clone(),

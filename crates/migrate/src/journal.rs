@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use api::Client;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use model::spec::{BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, SwarmClaim};
+use model::spec::{BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, SwarmClaim};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -80,6 +80,9 @@ pub(crate) struct Group {
     pub(crate) stops_first: bool,
     /// Whether all volumes have reached netd.
     pub(crate) has_taken: bool,
+    /// Whether a return is about to remove its services from netd.
+    #[serde(default)]
+    pub(crate) is_leaving: bool,
     /// The names of the services in each step of a stop, in either cluster.
     #[serde(default)]
     pub(crate) stops: Vec<BTreeSet<String>>,
@@ -230,6 +233,7 @@ impl Journal {
         phase: Phase,
     ) -> Result<()> {
         group.phase = phase;
+        group.is_leaving &= matches!(phase, Phase::Returning | Phase::Resuming);
         self.awaited
             .retain(|id, _| phase == Phase::Swarm || !group.has(id));
         self.groups
@@ -291,7 +295,10 @@ impl Journal {
             .iter()
             .filter(|_| is_open)
             .flat_map(Group::volumes);
+        let leaving = self.groups.iter().filter(|it| it.is_leaving);
+        let leaving = leaving.flat_map(|it| it.services.keys().map(String::as_str));
         let labels = json!({
+            LEAVING_LABEL: Vec::from_iter(leaving).join(","),
             JOURNAL_LABEL: is_open.to_string(),
             IN_SWARM_LABEL: Vec::from_iter(BTreeSet::from_iter(in_swarm)).join(","),
             BORROWED_LABEL: Vec::from_iter(BTreeSet::from_iter(borrowed.map(|it| &it.name).chain(&self.devices).map(String::as_str))).join(","),

@@ -123,6 +123,7 @@ pub(crate) fn groups(survey: &Survey, journal: &Journal) -> Vec<Group> {
             stacks: [service.stack().to_owned()].into(),
             phase: Phase::Swarm,
             has_taken: false,
+            is_leaving: false,
             stops: Vec::new(),
             stops_first: found.stops_first,
             services: [(service.name().to_owned(), found.member)].into(),

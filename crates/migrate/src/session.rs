@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::cluster::Node;
 use api::{Client, HoldRequest, NodeApi as _, StackHold};
 use serde::de::DeserializeOwned;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::engine::Call;
@@ -40,14 +41,26 @@ pub struct Options {
 #[derive(Debug)]
 pub struct Migration {
     /// A manager.
-    pub netd: Client,
+    pub(crate) netd: Client,
     /// The choices of the operator.
     pub options: Options,
-    /// Takes progress and warnings.
-    pub report: fn(String),
+    pub(crate) report: fn(String),
+    /// The ID under which this command keeps others out.
+    hold: watch::Sender<Option<String>>,
 }
 
 impl Migration {
+    /// With a client of a manager, and a function that takes progress and warnings.
+    #[must_use]
+    pub fn new(netd: Client, options: Options, report: fn(String)) -> Self {
+        Self {
+            netd,
+            options,
+            report,
+            hold: watch::Sender::default(),
+        }
+    }
+
     pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
         Self {
             netd: self.netd.clone(),
@@ -56,6 +69,26 @@ impl Migration {
                 ..self.options.clone()
             },
             report: self.report,
+            hold: self.hold.clone(),
+        }
+    }
+
+    pub(crate) fn quiet(&self) -> Self {
+        Self {
+            report: drop,
+            ..self.with_timeout(self.options.timeout)
+        }
+    }
+
+    /// Renews the hold. It precedes each change: another command may have taken over while this one was suspended.
+    pub(crate) async fn check_hold(&self) -> Result<()> {
+        let Some(id) = self.hold.borrow().clone() else {
+            return Ok(());
+        };
+        match self.netd.hold_stack(HOLD, &HoldRequest::Renew(id)).await {
+            Ok(StackHold::Refused(_)) => Err(Error::Displaced),
+            // Without a leader no other command gets it either.
+            Ok(StackHold::Held(_) | StackHold::None) | Err(_) => Ok(()),
         }
     }
 
@@ -65,6 +98,9 @@ impl Migration {
     }
 
     pub(crate) async fn on<T: DeserializeOwned>(&self, node: &Node, step: Step) -> Result<T> {
+        if step.is_change() {
+            self.check_hold().await?;
+        }
         let socket = self.socket(node);
         let request = serde_json::to_value(Request { socket, step })?;
         Ok(serde_json::from_value(
@@ -127,15 +163,12 @@ impl Migration {
                 }
             }
         };
-        let renewal = HoldRequest::Renew(id.clone());
+        self.hold.send_replace(Some(id.clone()));
         let renewing = async {
-            while !matches!(
-                self.netd.hold_stack(HOLD, &renewal).await,
-                Ok(StackHold::Refused(_))
-            ) {
+            while self.check_hold().await.is_ok() {
                 sleep(RENEWAL).await;
             }
-            Err(Error::blocked("another `netctl migrate` has taken over"))
+            Err(Error::Displaced)
         };
         let result = tokio::select! { result = Box::pin(work) => result, lost = renewing => lost };
         // It runs out by itself.

@@ -105,6 +105,24 @@ pub(crate) enum Step {
     RetireDockerd,
 }
 
+impl Step {
+    /// Whether it could harm the work of another command.
+    pub(crate) fn is_change(&self) -> bool {
+        matches!(self, Self::Dockerd(call) if call.is_change())
+            || matches!(
+                self,
+                Self::Take { .. }
+                    | Self::Give { .. }
+                    | Self::Reserve { .. }
+                    | Self::Hide(_)
+                    | Self::Block(_)
+                    | Self::Reveal(_)
+                    | Self::Outdate(_)
+                    | Self::Seal(_)
+            )
+    }
+}
+
 /// The state of dockerd on a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Facts {

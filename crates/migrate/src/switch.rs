@@ -37,6 +37,10 @@ pub(crate) enum Side<'a> {
 impl Migration {
     pub(crate) async fn call<T: DeserializeOwned>(&self, side: Side<'_>, call: Call) -> Result<T> {
         match side {
+            Side::Netd if call.is_change() => {
+                self.check_hold().await?;
+                call.to(&self.netd).await
+            }
             Side::Netd => call.to(&self.netd).await,
             Side::Swarm(manager) => self.dockerd(manager, call).await,
         }
@@ -269,6 +273,11 @@ impl Migration {
         let swarm = Side::Swarm(survey.manager());
         let mut services = self.services(swarm, group).await?;
         services.retain(|it| !spec::is_job(&it.spec) && !spec::is_parked(&it.spec));
+        for it in &services {
+            if spec::replicas(&it.spec) != group.services[it.name()].replicas {
+                (self.report)(crate::plan::lost_change(it.name()));
+            }
+        }
         try_join_all(
             survey
                 .members()

@@ -190,10 +190,20 @@ refuses 'has not moved' docker stack deploy --resolve-image never -c half.yml ha
 task=$(swarm ps -q -f name=half_server)
 "$PROGRAMS/netctl" --socket n1.sock migrate move half --stop-order half_client,half_server 2>progress &
 eventually prints 0 swarm service inspect -f '{{.Spec.Mode.Replicated.Replicas}}' half_client
-kill -KILL $!
+kill -STOP $!
+refuses 'half_server is half moved' docker service update -d --env-add NEW=1 half_server
 migrate back half --force >&2
+kill -CONT $!
+wait $! && fail 'a displaced move has gone on'
 prints "$task" swarm ps -q -f name=half_server
 in_swarm half_client ls /data/file >&2
+eventually migrate move half --stop-order half_client,half_server
+"$PROGRAMS/netctl" --socket n1.sock migrate back half --ignore backups 2>returning &
+eventually grep -q 'removing the services' returning
+kill -STOP $!
+refuses 'half_server is half moved' docker service update -d --env-add NEW=1 half_server
+kill -CONT $!
+wait $!
 swarm stack rm half >&2
 
 # The swarm enforces no list that it stores, and knows no encryption of a whole cluster.

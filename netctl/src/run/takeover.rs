@@ -16,11 +16,7 @@ pub(super) async fn execute(
     args: Migrate,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let mut migration = Migration {
-        netd: client.clone(),
-        options: args.options(),
-        report: |it| warn(&[it]),
-    };
+    let mut migration = Migration::new(client.clone(), args.options(), |it| warn(&[it]));
     match args.verb {
         MigrateVerb::Plan(format) => {
             let plan = migration.plan().await?;

@@ -230,7 +230,7 @@ pub enum CommandError {
     #[error("this config is the journal of a takeover: see `netctl migrate forget`")]
     Journal,
     /// A deploy has reached a service during its move.
-    #[error("service {0} is half moved: first run `netctl migrate move` or `back` for it")]
+    #[error("service {0} is half moved: wait for `netctl migrate move` or `back`, or repeat that")]
     HalfMoved(String),
     /// The journal of a takeover has this name, port or volume in the swarm.
     #[error(

@@ -15,9 +15,17 @@ use crate::volumes::usage::may_name;
 
 /// As [`check_swarm_claims`], with those in the journal. A volume that netd owns has been imported.
 pub(super) fn check_claims(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
-    // A deploy would take the ports of a half-moved service, and start it beside the swarm's.
-    let now = state.named::<Service>(spec.name.as_str());
-    if now.is_some_and(|it| it.spec.is_step_of_move()) && !spec.labels.contains_key(MOVED_LABEL) {
+    let is_half_moved = |now: &Service| {
+        // A deploy would take its ports, and start it beside the swarm's.
+        now.spec.is_step_of_move() && !spec.labels.contains_key(MOVED_LABEL)
+            // The next step would drop the change.
+            || now.spec.is_parked() && spec.is_parked()
+            || state.is_leaving(spec.name.as_str())
+    };
+    if state
+        .named::<Service>(spec.name.as_str())
+        .is_some_and(|it| is_half_moved(it))
+    {
         return Err(CommandError::HalfMoved(spec.name.to_string()));
     }
     if !may_add_claims(state, spec) {

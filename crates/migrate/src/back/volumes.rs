@@ -398,7 +398,7 @@ fn check_copies(
         }
         if let Some(user) = volume.used_by.iter().find(|it| !is_own(it)) {
             return Err(Error::blocked(format!(
-                "container {user} of netd has volume {}: remove it",
+                "container {user} of netd has volume {}: remove it, or its service",
                 volume.name
             )));
         }

@@ -10,6 +10,10 @@ pub const JOURNAL_LABEL: &str = "netd.migrate.is-open";
 pub const IN_SWARM_LABEL: &str = "netd.migrate.in-swarm";
 /// Its label with the names of the volumes that a return needs, or that were on devices, separated by commas. Prunes spare them.
 pub const BORROWED_LABEL: &str = "netd.migrate.borrowed";
+/// Its label with the names of the services that a return is about to remove, separated by commas. They take no update.
+pub const LEAVING_LABEL: &str = "netd.migrate.leaving";
+/// The constraint of a service that waits for a step of a takeover. No node meets it, so it also holds against tools that scale.
+pub const PARKED: &str = "node.id==moved-to-netd";
 /// The label of a service of a takeover: `false` from its creation, and `true` once its move has ended.
 pub const MOVED_LABEL: &str = "moved-from-swarm";
 
@@ -18,6 +22,13 @@ impl ServiceSpec {
     #[must_use]
     pub fn is_step_of_move(&self) -> bool {
         self.labels.get(MOVED_LABEL).is_some_and(|it| it == "false")
+    }
+
+    /// Whether it waits for its volumes, and a move will replace it.
+    #[must_use]
+    pub fn is_parked(&self) -> bool {
+        let constraints = &self.task.placement.constraints;
+        self.is_step_of_move() && PARKED.parse().is_ok_and(|it| constraints.contains(&it))
     }
 }
 
