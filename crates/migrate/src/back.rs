@@ -13,6 +13,7 @@ use api::{NodeApi as _, Resource};
 use model::steering::Handover;
 
 use self::placements::local_volumes;
+use self::volumes::check_silent_writers;
 use crate::data::{idle_copies, other_copies};
 use crate::error::{Result, found, obstacles, refuse};
 use crate::holders::user_of;
@@ -201,6 +202,8 @@ impl Migration {
         }
         if group.phase == Phase::Returning {
             if group.stops_first {
+                let mut members = group.services.iter();
+                members.try_for_each(|it| check_silent_writers((it.0, it.1), survey))?;
                 self.remove_services(survey, group).await?;
                 let own = self.netd.cluster_volumes().await?;
                 let due = stopped_part(survey, &own, group);

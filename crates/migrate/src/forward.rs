@@ -386,8 +386,11 @@ impl Migration {
             let idle = member.volumes.iter().filter(|copy| {
                 // Replicas may gather on fewer nodes, unless that leaves files behind.
                 let may_gather = member.replicas > Some(1) && !copy.had_files;
+                let is_there = |it: &api::Volume| it.node.as_ref() == Some(&copy.node);
+                // A drain takes a volume along.
+                let has_left = !own.iter().any(|it| it.name == copy.name && is_there(it));
                 let is_copy = |it: &&api::Volume| {
-                    it.name == copy.name && (may_gather || it.node.as_ref() == Some(&copy.node))
+                    it.name == copy.name && (may_gather || has_left || is_there(it))
                 };
                 member
                     .mounted

@@ -108,6 +108,9 @@ pub(crate) struct Member {
     /// Those that its tasks have had, by node and name in dockerd.
     #[serde(default)]
     pub(crate) mounted: BTreeSet<(String, String)>,
+    /// The nodes of its tasks in netd when a return has begun. They run on without their daemon.
+    #[serde(default)]
+    pub(crate) started_on: BTreeSet<String>,
     /// The TCP ports on which all its tasks have listened.
     #[serde(default)]
     pub(crate) listeners: BTreeSet<u16>,

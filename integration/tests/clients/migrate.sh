@@ -543,8 +543,21 @@ refuses 'node n2' migrate move db
 # The swarm would start it on another node's files.
 refuses '@(may still write on n2|node n2 is needed)' migrate back same --ignore nodes
 
-# Neither direction overlooks a node that only netd has.
+# A return remembers the nodes of the tasks that it has removed.
 daemon start n2
+start writer --mode global --stop-signal TERM --stop-grace-period 5s --mount "type=bind,src=$PWD/shared,dst=/shared" web:1 sleep 999
+eventually prints 2/2 swarm service ls -f name=writer --format '{{.Replicas}}'
+eventually migrate move writer
+"$PROGRAMS/netctl" --socket n1.sock migrate back writer 2>removing &
+eventually grep -q 'removing the services' removing
+eventually prints '' docker service ls -q -f name=writer
+kill -KILL $!
+daemon kill n2
+refuses 'writer may still write on n2' migrate back writer --force
+daemon start n2
+eventually migrate back writer
+
+# Neither direction overlooks a node that only netd has.
 start agent --mode global web:1
 eventually prints 2/2 swarm service ls -f name=agent --format '{{.Replicas}}'
 eventually migrate move agent

@@ -33,7 +33,12 @@ impl Migration {
                     || spec::named_volumes(&service.spec).any(|it| names(service, it, &volume.name))
             };
             let mut copies = Vec::from_iter(all.iter().filter(is_meant));
-            check_silent_writers((name, member), service, survey, &tasks)?;
+            let live = tasks.iter().filter(|it| {
+                it.service == *name
+                    && ["preparing", "ready", "starting", "running"].contains(&&*it.state)
+            });
+            member.started_on.extend(live.map(|it| it.node.clone()));
+            check_silent_writers((name, member), survey)?;
             if group.phase == Phase::Moved
                 && let Some(own) = survey.own.iter().find(|it| it.name() == name)
             {
@@ -250,30 +255,23 @@ impl Migration {
 }
 
 /// Fails if a task of netd may write on a node that cannot be asked.
-fn check_silent_writers(
-    (name, member): (&str, &Member),
-    service: &Object,
-    survey: &Survey,
-    tasks: &[api::cluster::Task],
-) -> Result<()> {
-    let is_silent = |node: &String| {
+pub(super) fn check_silent_writers((name, member): (&str, &Member), survey: &Survey) -> Result<()> {
+    let is_silent = |node: &&String| {
         survey
             .machines
             .iter()
-            .any(|it| it.node.name == *node && it.fault.is_some())
+            .any(|it| it.node.name == **node && it.fault.is_some())
     };
     // A machine whose dockerd is ready lives, and the swarm may start a task beside netd's.
     let has_hidden_node = survey.nodes.iter().any(|it| {
         it.status["State"] == "ready" && survey.members().all(|known| known.0.id != it.id)
     });
-    let writes = !member.volumes.is_empty() || has_hidden_node && has_writable_bind(&service.spec);
-    if let Some(task) = tasks
-        .iter()
-        .find(|it| it.service == name && it.state == "running" && is_silent(&it.node) && writes)
-    {
+    let service = survey.service(&member.id);
+    let has_bind = service.is_some_and(|it| has_writable_bind(&it.spec));
+    let writes = !member.volumes.is_empty() || has_hidden_node && has_bind;
+    if let Some(node) = member.started_on.iter().find(is_silent).filter(|_| writes) {
         return Err(Error::blocked(format!(
-            "{} may still write on {}, which does not answer",
-            task.name, task.node
+            "{name} may still write on {node}, which does not answer: start its netd, or turn it off and use `netctl node rm`"
         )));
     }
     Ok(())
