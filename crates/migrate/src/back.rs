@@ -150,7 +150,9 @@ impl Migration {
         }
         let survey = &self.survey_with_volumes(group).await?;
         let removed = group.services.iter().filter(|(name, it)| {
-            survey.service(&it.id).is_none() && survey.own.iter().any(|own| own.name() == *name)
+            group.phase != Phase::Starting
+                && survey.service(&it.id).is_none()
+                && survey.own(name).is_some()
         });
         refuse(
             removed
@@ -191,14 +193,14 @@ impl Migration {
         if matches!(group.phase, Phase::Switching | Phase::Moved)
             || group.phase == Phase::Returning && is_in_netd
         {
-            let before = group.clone();
-            self.find_volumes(survey, group).await?;
-            if group.stops_first && before.phase == Phase::Moved {
-                self.close(journal, group, Phase::Returning, before).await?;
-            } else {
-                group.is_leaving = group.stops_first;
-                journal.enter(&self.netd, group, Phase::Returning).await?;
+            let mut found = group.clone();
+            self.find_volumes(survey, &mut found).await?;
+            if found.stops_first && group.phase == Phase::Moved {
+                self.close(journal, group).await?;
             }
+            found.is_leaving = found.stops_first;
+            *group = found;
+            journal.enter(&self.netd, group, Phase::Returning).await?;
         }
         if group.phase == Phase::Returning {
             if group.stops_first {
@@ -214,31 +216,25 @@ impl Migration {
                     self.note_emptied(survey, &own, group).await?;
                 }
             }
+            group.is_leaving = false;
             journal.enter(&self.netd, group, Phase::Resuming).await?;
         }
         if group.phase == Phase::Resuming {
             self.resume(survey, group).await?;
-            let before = group.clone();
-            self.close(journal, group, Phase::Resuming, before).await?;
+            self.close(journal, group).await?;
         }
         self.remove_services(survey, group).await?;
         self.release_volumes(group).await?;
         journal.enter(&self.netd, group, Phase::Swarm).await
     }
 
-    /// Enters a phase in which netd refuses updates of the group. If one has come first, the group is as `before`.
-    async fn close(
-        &self,
-        journal: &mut Journal,
-        group: &mut Group,
-        phase: Phase,
-        before: Group,
-    ) -> Result<()> {
+    /// Has netd refuse updates of a group, unless one has come first.
+    async fn close(&self, journal: &mut Journal, group: &mut Group) -> Result<()> {
         group.is_leaving = true;
-        journal.enter(&self.netd, group, phase).await?;
+        journal.enter(&self.netd, group, group.phase).await?;
         let checked = self.check_unchanged(group).await;
         if checked.is_err() {
-            *group = before;
+            group.is_leaving = false;
             journal.enter(&self.netd, group, group.phase).await?;
         }
         checked
@@ -319,10 +315,7 @@ impl Migration {
                 Ok(Vec::new())
             })
             .await?;
-            self.until(async || {
-                found(self.netd.remove_volume_on(name, node).await).map(|_| Vec::new())
-            })
-            .await?;
+            self.remove_volume(name, node).await?;
         }
         let own = self.netd.cluster_volumes().await?;
         // A task on another node has made it, and it would block the next move.
@@ -340,13 +333,18 @@ impl Migration {
             if own.iter().any(|it| {
                 it.name == *name && it.node.as_ref() == Some(node) && it.options == volume.options
             }) {
-                self.until(async || {
-                    found(self.netd.remove_volume_on(name, node).await).map(|_| Vec::new())
-                })
-                .await?;
+                self.remove_volume(name, node).await?;
             }
         }
         Ok(())
+    }
+
+    async fn remove_volume(&self, name: &str, node: &str) -> Result<()> {
+        self.until(async || {
+            self.check_hold().await?;
+            found(self.netd.remove_volume_on(name, node).await).map(|_| Vec::new())
+        })
+        .await
     }
 
     pub(crate) async fn resume(&self, survey: &Survey, group: &Group) -> Result<()> {

@@ -174,6 +174,7 @@ impl Migration {
                 }
                 let now = self.survey().await?;
                 if !is_current(group, &now)
+                    || !lost_members(group, &now).is_empty()
                     || !neighbours(group, &now).is_subset(&neighbours(group, &survey))
                 {
                     return Err(changed_meanwhile(group));
@@ -300,13 +301,17 @@ impl Migration {
                 self.update(Side::Netd, &service.id, |it| spec::unpin(it, &added))
                     .await?;
             }
+        }
+        // From the next step on netd accepts updates.
+        self.note_specs(group).await?;
+        journal.enter(&self.netd, group, Phase::Switching).await?;
+        for service in self.services(Side::Netd, group).await? {
             // A rollback must not lead to one of the steps.
             self.update(Side::Netd, &service.id, |it| {
                 spec::set_label(it, spec::MOVED, Some("true"))
             })
             .await?;
         }
-        self.note_specs(group).await?;
         journal.enter(&self.netd, group, Phase::Moved).await?;
         guarded.map_err(|cause| Error::Unguarded {
             group: group.name(),
@@ -321,6 +326,9 @@ impl Migration {
         survey: &Survey,
         group: &mut Group,
     ) -> Result<()> {
+        if !group.has_taken {
+            refuse(lost_members(group, survey))?;
+        }
         (self.report)(format!("{}: stopping the swarm's tasks", group.name()));
         self.park(survey, group).await?;
         let services = self.services(Side::Netd, group).await?;
@@ -442,6 +450,12 @@ impl Migration {
         })
         .await
     }
+}
+
+fn lost_members(group: &Group, survey: &Survey) -> Vec<String> {
+    let all = group.services.iter();
+    let lost = all.filter(|it| survey.service(&it.1.id).is_none());
+    Vec::from_iter(lost.map(|it| format!("the swarm has lost {}", it.0)))
 }
 
 fn changed_meanwhile(group: &Group) -> Error {

@@ -236,7 +236,6 @@ impl Journal {
         phase: Phase,
     ) -> Result<()> {
         group.phase = phase;
-        group.is_leaving &= matches!(phase, Phase::Returning | Phase::Resuming);
         self.awaited
             .retain(|id, _| phase == Phase::Swarm || !group.has(id));
         self.groups
@@ -298,7 +297,7 @@ impl Journal {
             .iter()
             .filter(|_| is_open)
             .flat_map(Group::volumes);
-        let leaving = self.groups.iter().filter(|it| it.is_leaving);
+        let leaving = self.groups.iter().filter(|it| it.is_leaving && is_open);
         let leaving = leaving.flat_map(|it| it.services.keys().map(String::as_str));
         let labels = json!({
             LEAVING_LABEL: Vec::from_iter(leaving).join(","),

@@ -54,6 +54,10 @@ impl Migration {
                 "`netctl migrate finish` has ended the swarm",
             ));
         }
+        // An interrupted return has removed nothing yet, or will check again.
+        for group in &mut journal.groups {
+            group.is_leaving &= group.phase == Phase::Returning;
+        }
         let survey = self.survey().await?;
         journal.claims = crate::claims::of_swarm(&survey);
         journal.sockets.extend(

@@ -5,7 +5,7 @@ mod fingerprint;
 use std::collections::BTreeSet;
 
 pub(crate) use model::spec::MOVED_LABEL as MOVED;
-use model::spec::{PARKED, STACK_LABEL, clean_path};
+use model::spec::{STACK_LABEL, clean_path};
 use serde_json::{Value, json};
 
 pub(crate) use self::fingerprint::{fingerprint, origin};
@@ -13,6 +13,8 @@ use crate::journal::Member;
 use crate::objects::{Object, items, names_server, text};
 use crate::survey::{Survey, attachments};
 
+/// A constraint that no node meets. It also holds against tools that scale services.
+const PARKED: &str = "node.id==moved-to-netd";
 /// The label of a mount that a return has added for an unnamed volume.
 const UNNAMED: &str = "netd.migrate.unnamed";
 /// The label with the constraints that a return has added.

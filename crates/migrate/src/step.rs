@@ -118,6 +118,7 @@ impl Step {
                     | Self::Block(_)
                     | Self::Reveal(_)
                     | Self::Outdate(_)
+                    | Self::RemoveEmpty(_)
                     | Self::Seal(_)
             )
     }

@@ -7,6 +7,7 @@ use api::cluster::Node;
 use api::{NodeApi as _, Port};
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
+use model::spec::STEP_LABEL;
 use model::steering::Handover;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -68,6 +69,11 @@ impl Migration {
                 .call(side, Call::get(format!("/services/{id}")))
                 .await?;
             edit(&mut service.spec);
+            if matches!(side, Side::Netd) {
+                let step = service.version["Index"].to_string();
+                let is_moving = service.spec["Labels"][spec::MOVED] == "false";
+                spec::set_label(&mut service.spec, STEP_LABEL, is_moving.then_some(&*step));
+            }
             match self
                 .call::<Value>(
                     side,

@@ -466,7 +466,7 @@ wait $! && fail 'the move has overlooked the end of a task'
 prints '*undoing the move*the swarm runs these services again*' cat progress
 rm progress
 
-# A change after an interrupted move is not lost, and a removed service has not moved.
+# An interrupted move takes no change that it would lose, and a removed service has not moved.
 "$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m move loose --ignore places 2>progress &
 eventually grep -q 'switching the ports' progress
 kill -INT $!
@@ -476,9 +476,9 @@ swarm service scale -d loose=0 >/dev/null
 refuses 'loose has 0 replicas in the swarm' migrate back loose --force --ignore guest
 swarm service scale -d loose=1 >/dev/null
 refuses 'loose is half moved' docker service update -d --label-rm moved-from-swarm loose
-eventually update loose --label-add changed=yes
-refuses 'loose has changed in netd' migrate back loose --force
+refuses 'loose is half moved' update loose --label-add changed=yes
 migrate move loose --ignore places >&2
+eventually update loose --label-add changed=yes
 refuses 'loose has changed in netd' migrate back loose
 netctl service rm loose >/dev/null
 refuses 'only the swarm has loose' migrate move loose --ignore places

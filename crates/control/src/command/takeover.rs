@@ -2,7 +2,8 @@
 
 use model::Id;
 use model::spec::{
-    Availability, IN_SWARM_LABEL, JOURNAL_LABEL, MOVED_LABEL, Returned, ServiceSpec, SwarmClaim,
+    Availability, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, MOVED_LABEL, Returned, STEP_LABEL,
+    ServiceSpec, SwarmClaim,
 };
 
 use super::{CommandError, VolumeRefusal};
@@ -15,12 +16,12 @@ use crate::volumes::usage::may_name;
 
 /// As [`check_swarm_claims`], with those in the journal. A volume that netd owns has been imported.
 pub(super) fn check_claims(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
+    // The next step, or an undo, would drop the change. A deploy would also take the ports from the swarm's tasks.
     let is_half_moved = |now: &Service| {
-        // A deploy would take its ports, and start it beside the swarm's.
-        now.spec.is_step_of_move() && !spec.labels.contains_key(MOVED_LABEL)
-            // The next step would drop the change.
-            || now.spec.is_parked() && spec.is_parked()
-            || state.is_leaving(spec.name.as_str())
+        let is_step = spec.labels.contains_key(MOVED_LABEL)
+            && (!spec.is_step_of_move()
+                || spec.labels.get(STEP_LABEL) != now.spec.labels.get(STEP_LABEL));
+        now.spec.is_step_of_move() && !is_step || state.is_leaving(spec.name.as_str())
     };
     if state
         .named::<Service>(spec.name.as_str())
@@ -136,6 +137,7 @@ pub fn forget_returned(draft: &mut Draft, returned: Returned) {
         let claims = Vec::from_iter(claims.iter().map(ToString::to_string));
         let labels = &mut journal.spec.labels;
         labels.insert(IN_SWARM_LABEL.to_owned(), claims.join(","));
+        labels.remove(LEAVING_LABEL);
         journal.spec.data = returned.journal;
         draft.put(journal);
     }

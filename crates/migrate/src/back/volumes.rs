@@ -33,39 +33,8 @@ impl Migration {
                     || spec::named_volumes(&service.spec).any(|it| names(service, it, &volume.name))
             };
             let mut copies = Vec::from_iter(all.iter().filter(is_meant));
-            let live = tasks.iter().filter(|it| {
-                it.service == *name
-                    && ["preparing", "ready", "starting", "running"].contains(&&*it.state)
-            });
-            member.started_on.extend(live.map(|it| it.node.clone()));
+            note_tasks((name, member), group.phase, (service, survey), &tasks);
             check_silent_writers((name, member), survey)?;
-            if group.phase == Phase::Moved
-                && let Some(own) = survey.own.iter().find(|it| it.name() == name)
-            {
-                member.replicas = spec::replicas(&own.spec).or(member.replicas);
-                member.running = member.running.max(usize::from(
-                    tasks
-                        .iter()
-                        .any(|it| it.service == *name && it.state == "running")
-                        && member.replicas.is_some(),
-                ));
-            }
-            if spec::is_global(&service.spec) {
-                // Nodes may have left the swarm.
-                let allowed = survey.nodes.iter().filter(|it| {
-                    it.status["State"] == "ready"
-                        && it.spec["Availability"] == "active"
-                        && spec::allows(&service.spec, it)
-                });
-                member.running = member.running.min(allowed.count().max(1));
-            }
-            let runners = tasks
-                .iter()
-                .filter(|it| it.service == *name && it.state == "running");
-            let runners = BTreeSet::from_iter(runners.map(|it| it.node.clone()));
-            if group.phase == Phase::Moved && member.is_loose && !runners.is_empty() {
-                member.nodes = places(survey, service, runners);
-            }
             check_copies(
                 &copies,
                 (!group.has_taken).then_some(&*member),
@@ -251,6 +220,46 @@ impl Migration {
             member.volumes = noted.collect();
         }
         Ok(())
+    }
+}
+
+/// Records the places and the number of a service's `tasks` in netd.
+fn note_tasks(
+    (name, member): (&String, &mut Member),
+    phase: Phase,
+    (service, survey): (&Object, &Survey),
+    tasks: &[api::cluster::Task],
+) {
+    let live = tasks.iter().filter(|it| {
+        it.service == *name && ["preparing", "ready", "starting", "running"].contains(&&*it.state)
+    });
+    member.started_on.extend(live.map(|it| it.node.clone()));
+    if phase == Phase::Moved
+        && let Some(own) = survey.own.iter().find(|it| it.name() == name)
+    {
+        member.replicas = spec::replicas(&own.spec).or(member.replicas);
+        member.running = member.running.max(usize::from(
+            tasks
+                .iter()
+                .any(|it| it.service == *name && it.state == "running")
+                && member.replicas.is_some(),
+        ));
+    }
+    if spec::is_global(&service.spec) {
+        // Nodes may have left the swarm.
+        let allowed = survey.nodes.iter().filter(|it| {
+            it.status["State"] == "ready"
+                && it.spec["Availability"] == "active"
+                && spec::allows(&service.spec, it)
+        });
+        member.running = member.running.min(allowed.count().max(1));
+    }
+    let runners = tasks
+        .iter()
+        .filter(|it| it.service == *name && it.state == "running");
+    let runners = BTreeSet::from_iter(runners.map(|it| it.node.clone()));
+    if phase == Phase::Moved && member.is_loose && !runners.is_empty() {
+        member.nodes = places(survey, service, runners);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use model::spec::{Capabilities, ServiceSpec, clean_path};
+use model::spec::{Capabilities, STEP_LABEL, ServiceSpec, clean_path};
 use model::steering::Handover;
 use serde_json::{Value, json};
 
@@ -37,6 +37,7 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
     for label in [
         Handover::LABEL,
         MOVED,
+        STEP_LABEL,
         ServiceSpec::ADDED_CONSTRAINTS,
         ServiceSpec::DATA_DIRS,
         ServiceSpec::DEPENDS_ON,

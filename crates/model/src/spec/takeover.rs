@@ -12,8 +12,8 @@ pub const IN_SWARM_LABEL: &str = "netd.migrate.in-swarm";
 pub const BORROWED_LABEL: &str = "netd.migrate.borrowed";
 /// Its label with the names of the services that a return is about to remove, separated by commas. They take no update.
 pub const LEAVING_LABEL: &str = "netd.migrate.leaving";
-/// The constraint of a service that waits for a step of a takeover. No node meets it, so it also holds against tools that scale.
-pub const PARKED: &str = "node.id==moved-to-netd";
+/// The label to which each step of a move gives a new value. Until its end, managers accept no other update.
+pub const STEP_LABEL: &str = "netd.migrate.step";
 /// The label of a service of a takeover: `false` from its creation, and `true` once its move has ended.
 pub const MOVED_LABEL: &str = "moved-from-swarm";
 
@@ -22,13 +22,6 @@ impl ServiceSpec {
     #[must_use]
     pub fn is_step_of_move(&self) -> bool {
         self.labels.get(MOVED_LABEL).is_some_and(|it| it == "false")
-    }
-
-    /// Whether it waits for its volumes, and a move will replace it.
-    #[must_use]
-    pub fn is_parked(&self) -> bool {
-        let constraints = &self.task.placement.constraints;
-        self.is_step_of_move() && PARKED.parse().is_ok_and(|it| constraints.contains(&it))
     }
 }
 
