@@ -434,10 +434,9 @@ prints '*loose has changed in netd*' cat returning
 refuses 'loose has changed in netd' migrate back loose --force
 # netd keeps what the swarm cannot start.
 migrate move loose --ignore places >&2
-rm returning
 for node in n1 n2; do swarm node update --availability pause $node >/dev/null; done
 "$PROGRAMS/netctl" --socket n1.sock migrate back loose --ignore loose --ignore guest --ignore start:loose 2>returning &
-eventually grep -q 'starting the swarm' returning
+eventually prints 1 swarm service inspect -f '{{.Spec.Mode.Replicated.Replicas}}' loose
 kill -INT $!
 wait $! && fail 'an interrupted return has succeeded'
 prints '*runs in netd' migrate move loose --ignore places

@@ -7,7 +7,7 @@ use model::spec::{Capabilities, STEP_LABEL, ServiceSpec, clean_path};
 use model::steering::Handover;
 use serde_json::{Value, json};
 
-use super::{MOVED, constraints, gives_up, is_job, may_finish, rejoin_stack, set_label};
+use super::{MOVED, PINS, constraints, gives_up, is_job, may_finish, rejoin_stack, set_label};
 use crate::objects::{items, text};
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -20,7 +20,7 @@ const DEFAULTS: [(&str, u64); 5] = [
     ("/Healthcheck/Retries", 3),
 ];
 
-/// A hash of a spec in the swarm, parked or not.
+/// A hash of a spec in the swarm, whether it is parked, returning or neither.
 pub(crate) fn origin(spec: &Value) -> u64 {
     let mut spec = spec.clone();
     rejoin_stack(&mut spec);
@@ -28,6 +28,7 @@ pub(crate) fn origin(spec: &Value) -> u64 {
     let forced = spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
     spec["Mode"] = json!((BTreeSet::from_iter(constraints(&spec)), forced));
     spec["TaskTemplate"]["Placement"] = Value::Null;
+    set_label(&mut spec, PINS, None);
     fingerprint(&spec)
 }
 
