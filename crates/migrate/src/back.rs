@@ -1,6 +1,7 @@
 //! `back`: from netd to the swarm, with all that has been written meanwhile.
 
 mod check;
+mod clients;
 mod placements;
 mod settings;
 mod volumes;
@@ -21,10 +22,10 @@ use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::service_of_task;
 use crate::plan::{groups, select};
 use crate::room::start_order;
-use crate::session::Migration;
+use crate::session::{Migration, unless_aside};
 use crate::spec;
 use crate::step::Step;
-use crate::survey::Survey;
+use crate::survey::{Machine, Survey};
 use crate::switch::Side;
 
 const MIN_TIMEOUT: Duration = Duration::from_secs(120);
@@ -215,6 +216,7 @@ impl Migration {
                 if has_seen_volumes {
                     self.note_emptied(survey, &own, group).await?;
                 }
+                self.drop_empty_unnamed(group).await?;
             }
             group.is_leaving = false;
             journal.enter(&self.netd, group, Phase::Resuming).await?;
@@ -232,7 +234,7 @@ impl Migration {
     async fn close(&self, journal: &mut Journal, group: &mut Group) -> Result<()> {
         group.is_leaving = true;
         journal.enter(&self.netd, group, group.phase).await?;
-        let checked = self.check_unchanged(group).await;
+        let checked = self.check_again(group).await;
         if checked.is_err() {
             group.is_leaving = false;
             journal.enter(&self.netd, group, group.phase).await?;
@@ -263,7 +265,9 @@ impl Migration {
         for part in group.parts(&self.options.stop_order) {
             self.remove_at_once(survey, &part).await?;
         }
-        self.await_ports(survey, group, |_| false).await
+        let is_needed = |it: &Machine| group.has_started_on(&it.node.name);
+        self.await_ports_of(survey, group, |_| false, is_needed)
+            .await
     }
 
     async fn remove_at_once(&self, survey: &Survey, group: &Group) -> Result<()> {
@@ -276,7 +280,9 @@ impl Migration {
             .until(async || {
                 let mut left = Vec::new();
                 for machine in survey.reachable() {
-                    let tasks: Vec<String> = self.on(&machine.node, Step::Tasks).await?;
+                    let is_needed = group.has_started_on(&machine.node.name);
+                    let tasks: Vec<String> =
+                        unless_aside(is_needed, self.on(&machine.node, Step::Tasks)).await?;
                     let own = tasks.iter().filter(|it| {
                         service_of_task(it).is_some_and(|it| group.services.contains_key(it))
                     });
@@ -376,11 +382,15 @@ impl Migration {
             self.update(swarm, &service.id, spec::rejoin_stack).await?;
         }
         self.await_listeners(swarm, survey, group).await?;
+        (self.report)(format!(
+            "{}: `docker service rollback` changes nothing until the next update",
+            group.name()
+        ));
         self.free_placements(group).await?;
         if !group.stops_first {
             // Swarm's mesh learns of tasks by gossip.
             self.drain(group).await?;
-            self.check_unchanged(group).await?;
+            self.check_again(group).await?;
             self.hand_ports_to(swarm, survey, group).await?;
         }
         Ok(())
@@ -410,24 +420,25 @@ fn is_untouched(member: &Member, survey: &Survey) -> bool {
     service.is_none_or(|it| !spec::is_parked(&it.spec) && spec::replicas(&it.spec) != Some(0))
 }
 
-/// The part of a group that has to stop, and to get volumes. If a move has failed among its stops, its undo must not need the
-/// stop that has failed: until netd has its `own` volumes, the running services stay as they are, and so do named volumes.
+/// The part of a group that has to stop, and to get volumes. The undo of a move must not need the step that has failed, so
+/// named volumes that are not netd's `own` yet stay as they are, and before the first of those the running services do too.
 fn stopped_part(survey: &Survey, own: &[api::Volume], group: &mut Group) -> Group {
-    let has_left = |copy: &&VolumeCopy| own.iter().any(|it| it.name == copy.name);
-    let is_running =
-        |it: &Member| survey.tasks(&it.id).next().is_some() && is_untouched(it, survey);
-    if group.has_taken
-        || group.volumes().iter().any(has_left)
-        || !group.services.values().any(is_running)
-    {
-        return group.clone();
-    }
     let mut part = group.clone();
-    part.services.retain(|_, it| !is_running(it));
-    for member in part.services.values_mut() {
-        member.volumes.retain(|it| it.unnamed_at.is_some());
+    if group.has_taken {
+        return part;
     }
-    for member in group.services.values_mut().filter(|it| is_running(it)) {
+    let has_left = |copy: &VolumeCopy| own.iter().any(|it| it.name == copy.name);
+    let has_begun = group.volumes().into_iter().any(has_left);
+    let is_spared = |it: &Member| {
+        !has_begun && survey.tasks(&it.id).next().is_some() && is_untouched(it, survey)
+    };
+    part.services.retain(|_, it| !is_spared(it));
+    for member in part.services.values_mut() {
+        member
+            .volumes
+            .retain(|it| it.unnamed_at.is_some() || has_left(it));
+    }
+    for member in group.services.values_mut().filter(|it| is_spared(it)) {
         member.volumes.clear();
     }
     part

@@ -186,6 +186,12 @@ impl Group {
         self.services.values().any(|it| it.id == service_id)
     }
 
+    pub(crate) fn has_started_on(&self, node: &str) -> bool {
+        self.services
+            .values()
+            .any(|it| it.started_on.contains(node))
+    }
+
     pub(crate) fn unfinished(&self, cause: Error) -> Error {
         Error::Unfinished {
             group: self.name(),

@@ -7,7 +7,7 @@ use api::cluster::Node;
 use api::{Client, HoldRequest, NodeApi as _, StackHold};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::engine::Call;
 use crate::error::{Error, Result};
@@ -19,6 +19,8 @@ const RENEWAL: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// Interval of reports about a wait.
 const QUIET: Duration = Duration::from_secs(10);
+/// Time for the answer of a node that has no part in a step.
+const ASIDE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The choices of the operator.
 #[derive(Clone, Debug, Default)]
@@ -175,4 +177,16 @@ impl Migration {
         let _ = self.netd.hold_stack(HOLD, &HoldRequest::Release(id)).await;
         result
     }
+}
+
+/// The answer of a node. The fault of one that is not needed must not keep a stopped service down, and counts as an empty answer.
+pub(crate) async fn unless_aside<T: Default>(
+    is_needed: bool,
+    asking: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    if is_needed {
+        return asking.await;
+    }
+    let answer = timeout(ASIDE_TIMEOUT, asking).await;
+    Ok(answer.ok().and_then(Result::ok).unwrap_or_default())
 }

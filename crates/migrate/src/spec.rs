@@ -5,7 +5,7 @@ mod fingerprint;
 use std::collections::BTreeSet;
 
 pub(crate) use model::spec::MOVED_LABEL as MOVED;
-use model::spec::{STACK_LABEL, clean_path};
+use model::spec::{STACK_LABEL, STEP_LABEL, clean_path};
 use serde_json::{Value, json};
 
 pub(crate) use self::fingerprint::{fingerprint, origin};
@@ -338,6 +338,7 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
     set_replicas(&mut spec, member.replicas);
     set_label(&mut spec, PINS, None);
     set_label(&mut spec, MOVED, Some("false"));
+    set_label(&mut spec, STEP_LABEL, Some("0"));
     rejoin_stack(&mut spec);
     let added = added_constraints(service, survey, member).join(",");
     set_label(

@@ -16,7 +16,7 @@ use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::Group;
 use crate::objects::{Container, Object, items, text};
-use crate::session::Migration;
+use crate::session::{Migration, unless_aside};
 use crate::spec;
 use crate::step::Step;
 use crate::survey::{Machine, Survey, is_healthy};
@@ -26,6 +26,16 @@ const ATTEMPTS: usize = 10;
 
 /// Time for which all new tasks have to run: one without a health check counts as healthy at once.
 const MONITOR: Duration = Duration::from_secs(3);
+
+/// The states in which a task of the swarm has a container, or is about to.
+const LIVE: [&str; 6] = [
+    "assigned",
+    "accepted",
+    "preparing",
+    "ready",
+    "starting",
+    "running",
+];
 
 /// One of the two clusters.
 #[derive(Clone, Copy)]
@@ -223,8 +233,19 @@ impl Migration {
         group: &Group,
         is_ready: impl Fn(&Port) -> bool,
     ) -> Result<()> {
+        self.await_ports_of(survey, group, is_ready, |_| true).await
+    }
+
+    pub(crate) async fn await_ports_of(
+        &self,
+        survey: &Survey,
+        group: &Group,
+        is_ready: impl Fn(&Port) -> bool,
+        is_needed: impl Fn(&Machine) -> bool,
+    ) -> Result<()> {
         let lagging = async |machine: &Machine| {
-            let ports: Vec<Port> = self.on(&machine.node, Step::Ports).await?;
+            let asking = self.on(&machine.node, Step::Ports);
+            let ports: Vec<Port> = unless_aside(is_needed(machine), asking).await?;
             let port = ports
                 .iter()
                 .find(|it| group.services.contains_key(&it.service) && !is_ready(it));
@@ -284,12 +305,19 @@ impl Migration {
                 (self.report)(crate::plan::lost_change(it.name()));
             }
         }
-        try_join_all(
-            survey
-                .members()
-                .map(|(_, it)| self.keep_files(it, &services)),
-        )
-        .await?;
+        // The survey lacks the tasks that have started since.
+        let tasks: Vec<Value> = self.call(swarm, Call::get("/tasks")).await?;
+        let is_involved = |machine: &Machine| {
+            let mut known = machine.facts.containers.iter().filter(|it| it.runs());
+            known.any(|it| it.service().is_some_and(|id| group.has(id)))
+                || tasks.iter().any(|it| {
+                    group.has(text(&it["ServiceID"]))
+                        && it["NodeID"] == machine.swarm_id()
+                        && LIVE.contains(&text(&it["Status"]["State"]))
+                })
+        };
+        let keep = |it| unless_aside(is_involved(it), self.keep_files(it, &services));
+        try_join_all(survey.members().map(|it| keep(it.1))).await?;
         try_join_all(
             services
                 .iter()
@@ -297,18 +325,8 @@ impl Migration {
         )
         .await?;
         let running = async |machine: &Machine| {
-            let is_involved = machine
-                .facts
-                .containers
-                .iter()
-                .any(|it| it.service().is_some_and(|id| group.has(id)));
-            let all: Vec<Container> = match self
-                .dockerd(&machine.node, Call::get("/containers/json"))
-                .await
-            {
-                Err(_) if !is_involved => Vec::new(),
-                answer => answer?,
-            };
+            let asking = self.dockerd(&machine.node, Call::get("/containers/json"));
+            let all: Vec<Container> = unless_aside(is_involved(machine), asking).await?;
             let own = all
                 .iter()
                 .filter(|it| it.service().is_some_and(|id| group.has(id)));

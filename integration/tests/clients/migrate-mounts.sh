@@ -37,6 +37,17 @@ netctl service update --mount-rm /data/inner nested >&2
 [[ $(running nested '{{.ID}}') != "$task" ]] || fail 'the task has not been replaced'
 prints new inside nested cat /data/inner/file
 
+# Replicas do not come to share an unnamed volume by a return.
+netctl service scale nested=2 >&2
+refuses 'replicas of nested would share the files' migrate back nested --ignore nested,unnamed,replicas
+start blank --mount dst=/data web:1
+eventually in_swarm blank true
+eventually migrate move blank
+migrate back blank >&2
+prints '' swarm service inspect -f '{{range .Spec.TaskTemplate.ContainerSpec.Mounts}}{{.Source}}{{end}}' blank
+swarm service rm blank >/dev/null
+netctl service scale nested=1 >&2
+
 # netd does not follow a cache, and the swarm has no size for /dev/shm.
 start cache --mount src=cache,dst=/data,volume-label=netd.scope=node web:1
 eventually in_swarm cache touch /data/file
@@ -197,6 +208,19 @@ kill -CONT $!
 wait $! && fail 'a displaced move has gone on'
 prints "$task" swarm ps -q -f name=half_server
 in_swarm half_client ls /data/file >&2
+
+# Neither does an undo wait for a container that has kept a volume from leaving.
+eventually prints '1/1 1/1' sorted swarm service ls -f name=half --format '{{.Replicas}}'
+"$PROGRAMS/netctl" --socket n1.sock migrate move half --stop-order half_client,half_server 2>progress &
+eventually prints 0 swarm service inspect -f '{{.Spec.Mode.Replicated.Replicas}}' half_client
+kill -STOP $!
+swarm run -d --name reader --network none --stop-signal KILL -v half_data:/data:ro web:1 >/dev/null
+kill -CONT $!
+wait $! && fail 'a volume has left a running container'
+prints '*the swarm runs these services again*' cat progress
+swarm rm -f reader >/dev/null
+
+# A return drops no update.
 eventually migrate move half --stop-order half_client,half_server
 "$PROGRAMS/netctl" --socket n1.sock migrate back half --ignore backups 2>returning &
 eventually grep -q 'removing the services' returning

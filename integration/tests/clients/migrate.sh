@@ -427,10 +427,12 @@ netctl service rm loose_late >/dev/null
 for node in n1 n2; do swarm node update --availability pause $node >/dev/null; done
 migrate back loose --ignore guest --ignore start:loose >returning &
 eventually grep -q 'starting the swarm' returning
-eventually update loose --label-add changed=yes
+netctl block add 203.0.113.9 >/dev/null
 for node in n1 n2; do swarm node update --availability active $node >/dev/null; done
-wait $! && fail 'the return has dropped a change'
-prints '*loose has changed in netd*' cat returning
+wait $! && fail 'the return has dropped a block'
+prints '*would admit the clients*' cat returning
+netctl block rm 203.0.113.9 >/dev/null
+eventually update loose --label-add changed=yes
 refuses 'loose has changed in netd' migrate back loose --force
 # netd keeps what the swarm cannot start.
 migrate move loose --ignore places >&2

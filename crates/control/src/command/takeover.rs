@@ -18,10 +18,10 @@ use crate::volumes::usage::may_name;
 pub(super) fn check_claims(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
     // The next step, or an undo, would drop the change. A deploy would also take the ports from the swarm's tasks.
     let is_half_moved = |now: &Service| {
-        let is_step = spec.labels.contains_key(MOVED_LABEL)
-            && (!spec.is_step_of_move()
-                || spec.labels.get(STEP_LABEL) != now.spec.labels.get(STEP_LABEL));
-        now.spec.is_step_of_move() && !is_step || state.is_leaving(spec.name.as_str())
+        let is_step = |last: &String| {
+            spec.labels.contains_key(MOVED_LABEL) && spec.labels.get(STEP_LABEL) != Some(last)
+        };
+        !now.spec.labels.get(STEP_LABEL).is_none_or(is_step) || state.is_leaving(spec.name.as_str())
     };
     if state
         .named::<Service>(spec.name.as_str())

@@ -3,9 +3,6 @@
 use std::collections::BTreeSet;
 
 use api::NodeApi as _;
-use ipnetwork::IpNetwork;
-use model::spec::ServiceSpec;
-use model::spec::policy::{FROM, TO};
 use serde_json::Value;
 
 use crate::data::{foreign_users, names, waiting_users};
@@ -16,7 +13,7 @@ use crate::objects::{Object, items, list, service_of_task, text};
 use crate::plan::{NO_JOURNAL, Remarks, groups, split_watchers};
 use crate::session::Migration;
 use crate::spec;
-use crate::step::{Sender, Step};
+use crate::step::Step;
 use crate::survey::{Machine, Survey, attachments};
 use crate::switch::Side;
 
@@ -144,7 +141,9 @@ impl Migration {
         remarks: &mut Remarks,
     ) -> Result<()> {
         self.check_settings(group, remarks).await?;
-        let has_blocks = group.phase != Phase::Starting && !self.netd.blocks().await?.is_empty();
+        if group.phase != Phase::Starting {
+            self.check_blocks(survey, group, remarks).await?;
+        }
         let tasks = self.netd.tasks().await?;
         for (name, member) in &group.services {
             let Some(theirs) = survey.service(&member.id) else {
@@ -175,115 +174,6 @@ impl Migration {
                     name,
                     format!(
                         "the swarm would run the finished {name} again: remove it in both clusters"
-                    ),
-                );
-            }
-            if has_blocks && !items(&theirs.endpoint["Ports"]).is_empty() {
-                remarks.object(
-                    &self.options,
-                    "blocks",
-                    format!("the swarm would admit the clients of `netctl block ls` to {name}"),
-                );
-            }
-        }
-        Ok(())
-    }
-
-    /// Addresses and restrictions that only netd has, and runs that a return would end.
-    async fn check_clients(
-        &self,
-        survey: &Survey,
-        group: &Group,
-        remarks: &mut Remarks,
-    ) -> Result<()> {
-        let (addresses, tasks) = (self.netd.addresses().await?, self.netd.tasks().await?);
-        let services = || group.services.keys().filter_map(|it| survey.own(it));
-        let has_ports = services().any(|it| !items(&it.endpoint["Ports"]).is_empty());
-        for node in survey.reachable().filter(|_| has_ports).map(|it| &it.node) {
-            let findings: Vec<api::Finding> = self.on(node, Step::Doctor).await?;
-            if findings.iter().any(|it| it.about == "ingress_from") {
-                remarks.object(
-                    &self.options,
-                    "restrictions",
-                    format!("the swarm does not enforce ingress_from of {}", node.name),
-                );
-            }
-        }
-        for it in self.netd.services().await? {
-            if group.services.contains_key(&it.name)
-                && it
-                    .spec
-                    .ports
-                    .iter()
-                    .any(|it| !it.from.is_empty() || it.rate.is_some())
-            {
-                remarks.object(
-                    &self.options,
-                    "restrictions",
-                    format!(
-                        "the swarm does not enforce `from` and `rate` of the ports of {}",
-                        it.name
-                    ),
-                );
-            }
-        }
-        let networks: Vec<Value> = Call::get("/networks").to(&self.netd).await?;
-        let subnets = networks
-            .iter()
-            .filter(|it| it["Ingress"] == true)
-            .flat_map(|it| items(&it["IPAM"]["Config"]));
-        let ingress = subnets.filter_map(|it| text(&it["Subnet"]).parse().ok());
-        let ingress = Vec::<IpNetwork>::from_iter(ingress);
-        // netd connects a node's socket straight to a task.
-        let is_connected = |it: &Sender, port: &Value| {
-            ingress.iter().any(|subnet| subnet.contains(it.peer.ip()))
-                && port["TargetPort"] == it.peer.port()
-        };
-        for own in services() {
-            let name = own.name();
-            for reason in survey.lost_senders(own, is_connected) {
-                remarks.object(&self.options, "senders", reason);
-            }
-            if spec::is_job(&own.spec)
-                && tasks
-                    .iter()
-                    .any(|it| it.service == name && ["starting", "running"].contains(&&*it.state))
-            {
-                remarks.object(
-                    &self.options,
-                    name,
-                    format!("job {name} runs: wait for its end"),
-                );
-            }
-            let has_label = |label: &&str| {
-                [&own.spec, spec::container(&own.spec)]
-                    .iter()
-                    .any(|it| !it["Labels"][label].is_null())
-            };
-            for label in [FROM, TO, ServiceSpec::PORTS_FROM, ServiceSpec::RATE]
-                .into_iter()
-                .filter(has_label)
-            {
-                remarks.object(
-                    &self.options,
-                    "restrictions",
-                    format!("the swarm does not enforce {label} of {name}"),
-                );
-            }
-            let ports = Vec::from_iter(
-                spec::host_ports(&own.spec).map(|(port, protocol)| format!("{port}/{protocol}")),
-            );
-            for it in addresses.iter().filter(|it| {
-                ports
-                    .iter()
-                    .any(|port| it.has_all_ports || it.ports.contains(port))
-            }) {
-                remarks.object(
-                    &self.options,
-                    "addresses",
-                    format!(
-                        "address {} would not forward to the swarm's tasks of {name}",
-                        it.address
                     ),
                 );
             }
@@ -470,9 +360,13 @@ impl Migration {
         let all = self.netd.cluster_volumes().await?;
         for (name, member) in &group.services {
             for volume in member.volumes.iter().filter(|it| it.had_files) {
-                if let Some(path) = &volume.unnamed_at {
-                    remarks.object(&self.options, "unnamed", format!("a deploy to the swarm would start {name} with an empty {path}: first add `{}:{path}` to its Compose file, as an external volume", volume.name));
+                let Some(path) = &volume.unnamed_at else {
+                    continue;
+                };
+                if member.replicas > Some(1) {
+                    remarks.blockers.insert(format!("the replicas of {name} would share the files at {path} in the swarm: scale it to 1"));
                 }
+                remarks.object(&self.options, "unnamed", format!("later replicas of {name} would share {path}, and a deploy to the swarm would start it with an empty {path}: first add `{}:{path}` to its Compose file, as an external volume", volume.name));
             }
             let nodes = BTreeSet::from_iter(
                 member

@@ -25,8 +25,11 @@ impl Migration {
                 && local.iter().all(has_task);
             if is_settled && !local.is_empty() {
                 let swarm = Side::Swarm(now.manager());
-                self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
-                    .await?;
+                // Twice, so that a rollback does not bring it back.
+                for _ in 0..2 {
+                    self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
+                        .await?;
+                }
             }
             let remark = |it| remark(&now, service, it, is_settled);
             local.into_iter().filter_map(remark).for_each(self.report);
@@ -61,7 +64,7 @@ fn remark(
         Some("a constraint keeps it there until its next deploy")
     };
     let mount = copy.unnamed_at.as_ref().map(|path| {
-        format!("its Compose file needs `{volume}:{path}` as an external volume, or a deploy starts it with an empty one")
+        format!("its Compose file needs `{volume}:{path}` as an external volume, or a deploy starts it with an empty one; more replicas would share it")
     });
     let advice = Vec::from_iter(placement.into_iter().chain(mount.as_deref())).join("; ");
     (!advice.is_empty()).then(|| format!("{name} has volume {volume} on {node}: {advice}"))

@@ -191,6 +191,32 @@ impl Migration {
         Ok(())
     }
 
+    /// An unnamed volume without files needs no name, which later replicas would share.
+    pub(super) async fn drop_empty_unnamed(&self, group: &mut Group) -> Result<()> {
+        if group.volumes().iter().all(|it| it.unnamed_at.is_none()) {
+            return Ok(());
+        }
+        let now = self.survey().await?;
+        for member in group.services.values_mut() {
+            let service = now.service(&member.id);
+            let named = Vec::from_iter(
+                service
+                    .into_iter()
+                    .flat_map(|it| spec::returned_mounts(&it.spec)),
+            );
+            member.volumes.retain(|copy| {
+                let Some(path) = &copy.unnamed_at else {
+                    return true;
+                };
+                copy.had_files
+                    || now.machine(&copy.node).is_err()
+                    || now.has_files(&copy.node, &copy.name)
+                    || named.iter().any(|it| spec::is_at(it, path))
+            });
+        }
+        Ok(())
+    }
+
     /// Records the returned volumes that the stop of their tasks has emptied, as one with only a socket. They have
     /// been in `before` or in netd's `own`, unlike a pruned one.
     pub(super) async fn note_emptied(

@@ -3,11 +3,13 @@
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use api::Client;
 use api::cluster::NetworkSpec;
 use ipnetwork::IpNetwork;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
 use super::{Daemons, blocking, containers, files, firewall, routing, settings};
 use crate::engine::Call;
@@ -15,6 +17,8 @@ use crate::error::{Error, Result};
 use crate::objects::{Volume, items, text};
 use crate::step::{Facts, Holdings};
 
+/// Each survey waits for all nodes, some of them while a service is down.
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// The settings that change each container, and that `/info` does not show.
 const DEFAULTS: [&str; 7] = [
     "cgroup-parent",
@@ -28,14 +32,16 @@ const DEFAULTS: [&str; 7] = [
 
 /// `None` if nothing listens at the socket, or netd does.
 async fn info(node: &Daemons<'_>) -> Result<Option<Value>> {
-    let info: Value = match Call::get("/info").to(&node.dockerd).await {
-        Err(Error::Unreachable { cause, .. })
-            if [ErrorKind::NotFound, ErrorKind::ConnectionRefused].contains(&cause.kind()) =>
-        {
-            return Ok(None);
-        }
-        other => other?,
-    };
+    let answer = timeout(TIMEOUT, Call::get("/info").to(&node.dockerd)).await;
+    let info: Value =
+        match answer.map_err(|_| Error::Timeout("dockerd does not answer".to_owned()))? {
+            Err(Error::Unreachable { cause, .. })
+                if [ErrorKind::NotFound, ErrorKind::ConnectionRefused].contains(&cause.kind()) =>
+            {
+                return Ok(None);
+            }
+            other => other?,
+        };
     Ok((info["Swarm"]["NodeID"] != node.netd.membership().await?.node_id).then_some(info))
 }
 

@@ -298,7 +298,7 @@ impl Check<'_> {
             if spec::returned_mounts(&service.spec).any(|it| it["Source"] == copy.source) {
                 self.note(format!("volume {} becomes the unnamed one at {name} again: take it out of the Compose file, or first deploy that to the swarm", copy.source));
             } else if copy.unnamed_at.is_some() && copy.had_files {
-                self.remarks.object(self.options, "unnamed", format!("its unnamed volume {name} moves, and gets a name; after a failed move or `back`, a deploy to the swarm starts with an empty one unless its file states that name"));
+                self.remarks.object(self.options, "unnamed", format!("its unnamed volume {name} moves, and gets a name; after a failed move or `back`, later replicas share it, and a deploy to the swarm starts with an empty one unless its file states that name"));
             }
             if volume.is_blocked() {
                 self.block(format!(

@@ -27,7 +27,7 @@ pub(crate) fn origin(spec: &Value) -> u64 {
     // A forced update brings a new image with the same name.
     let forced = spec["TaskTemplate"]["ForceUpdate"].as_u64().unwrap_or(0);
     spec["Mode"] = json!((BTreeSet::from_iter(constraints(&spec)), forced));
-    spec["TaskTemplate"]["Placement"] = Value::Null;
+    spec["TaskTemplate"]["Placement"]["Constraints"] = Value::Null;
     set_label(&mut spec, PINS, None);
     fingerprint(&spec)
 }
@@ -64,6 +64,7 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
         task["LogDriver"],
         // Deploys fill in the defaults of restarts and updates.
         gives_up(&spec),
+        task["RestartPolicy"]["Condition"] == "none",
         may_finish(&spec) && !is_job(&spec),
         spec["Mode"]
     ]);
