@@ -115,6 +115,9 @@ impl Migration {
                     group.name()
                 ));
             }
+            if std::mem::take(&mut group.is_leaving) {
+                journal.enter(&self.netd, group, Phase::Moved).await?;
+            }
             (self.report)(format!("{}: still runs in netd", group.name()));
         }
         returned
@@ -198,6 +201,9 @@ impl Migration {
             self.find_volumes(survey, &mut found).await?;
             if found.stops_first && group.phase == Phase::Moved {
                 self.close(journal, group).await?;
+                // A drain may have come first.
+                found = group.clone();
+                self.find_volumes(survey, &mut found).await?;
             }
             found.is_leaving = found.stops_first;
             *group = found;
@@ -309,6 +315,7 @@ impl Migration {
                             name: name.clone(),
                             former: Some(source.clone()),
                             service: user_of(copy, group),
+                            may_have_stayed: !group.has_taken && copy.unnamed_at.is_none(),
                         },
                     )
                     .await?
@@ -420,8 +427,8 @@ fn is_untouched(member: &Member, survey: &Survey) -> bool {
     service.is_none_or(|it| !spec::is_parked(&it.spec) && spec::replicas(&it.spec) != Some(0))
 }
 
-/// The part of a group that has to stop, and to get volumes. The undo of a move must not need the step that has failed, so
-/// named volumes that are not netd's `own` yet stay as they are, and before the first of those the running services do too.
+/// The part of a group that has to stop, and to get volumes. The undo of a move must not need the stop that has failed, so the
+/// running services stay as they are until netd has its `own` volumes.
 fn stopped_part(survey: &Survey, own: &[api::Volume], group: &mut Group) -> Group {
     let mut part = group.clone();
     if group.has_taken {
@@ -433,11 +440,6 @@ fn stopped_part(survey: &Survey, own: &[api::Volume], group: &mut Group) -> Grou
         !has_begun && survey.tasks(&it.id).next().is_some() && is_untouched(it, survey)
     };
     part.services.retain(|_, it| !is_spared(it));
-    for member in part.services.values_mut() {
-        member
-            .volumes
-            .retain(|it| it.unnamed_at.is_some() || has_left(it));
-    }
     for member in group.services.values_mut().filter(|it| is_spared(it)) {
         member.volumes.clear();
     }

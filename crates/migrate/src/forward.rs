@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::NodeApi as _;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use model::spec::unnamed_volume;
 use model::steering::Handover;
 use serde_json::Value;
@@ -173,6 +173,8 @@ impl Migration {
                     self.await_health(&survey, group).await?;
                 }
                 let now = self.survey().await?;
+                // The task of a silent node would not be awaited.
+                refuse(now.absences())?;
                 if !is_current(group, &now)
                     || !lost_members(group, &now).is_empty()
                     || !neighbours(group, &now).is_subset(&neighbours(group, &survey))
@@ -351,7 +353,9 @@ impl Migration {
                 )
                 .await
             };
-            try_join_all(group.volumes().into_iter().map(take)).await?;
+            // An undo must not overtake any.
+            let taken = join_all(group.volumes().into_iter().map(take)).await;
+            taken.into_iter().collect::<Result<()>>()?;
             group.has_taken = true;
             journal.enter(&self.netd, group, Phase::Switching).await?;
         }

@@ -84,7 +84,8 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
             name,
             former,
             service,
-        } => json!(node.give(&name, former, service).await?),
+            may_have_stayed,
+        } => json!(node.give(&name, former, service, may_have_stayed).await?),
         Step::Shortage(names) => {
             let own = netd.host().await?.state_dir.join("volumes");
             let own = Vec::from_iter(names.iter().map(|it| own.join(it).join("_data")));
@@ -374,9 +375,13 @@ impl Daemons<'_> {
         name: &str,
         former: Option<String>,
         service: Option<String>,
+        may_have_stayed: bool,
     ) -> Result<Option<PathBuf>> {
         let _moving = MOVING.lock().await;
         let own = found(self.netd.volume(name).await)?;
+        if own.is_none() && may_have_stayed {
+            return Ok(None);
+        }
         if let Some(user) = own.iter().flat_map(|it| &it.used_by).next() {
             return Err(Error::blocked(format!(
                 "container {user} of netd has volume {name}: remove it"

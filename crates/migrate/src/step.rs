@@ -66,6 +66,8 @@ pub(crate) enum Step {
         former: Option<String>,
         /// The service whose holder keeps it from prunes, by its ID.
         service: Option<String>,
+        /// Whether nothing is to be done if netd has no such volume. A container of dockerd may have kept it from leaving.
+        may_have_stayed: bool,
     },
     /// Returns the needs of these volumes of netd, if dockerd has no room for them.
     Shortage(Vec<String>),
