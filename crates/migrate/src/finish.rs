@@ -10,8 +10,9 @@ use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::{Group, Journal, Phase};
 use crate::objects::{Container, list, text};
-use crate::plan::{Remarks, changed, groups, lost_change, revived};
+use crate::plan::{Remarks, changed, groups, revived};
 use crate::session::Migration;
+use crate::spec::lost_change;
 use crate::step::Step;
 use crate::survey::{Machine, Survey};
 

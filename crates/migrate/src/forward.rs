@@ -285,7 +285,7 @@ impl Migration {
         self.park_for_good(survey, group).await?;
         for service in self.services(Side::Swarm(survey.manager()), group).await? {
             if spec::origin(&service.spec) != group.services[service.name()].origin {
-                (self.report)(crate::plan::lost_change(service.name()));
+                (self.report)(spec::lost_change(service.name()));
             }
         }
         for service in self.services(Side::Netd, group).await? {

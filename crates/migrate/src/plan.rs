@@ -22,7 +22,7 @@ use crate::guards::{gaps, late_files};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::{Object, items, list, text};
 use crate::session::{Migration, Options};
-use crate::spec;
+use crate::spec::{self, lost_change};
 use crate::survey::Survey;
 use crate::switch::Side;
 
@@ -178,12 +178,6 @@ pub(crate) fn removed<'a>(
         .keys()
         .filter(|it| group.phase == Phase::Moved && survey.own(it).is_none());
     names.map(|it| (it, format!("only the swarm has {it} now: deploy it to netd, use `docker service rm` there, or run `netctl migrate back`")))
-}
-
-pub(crate) fn lost_change(name: &str) -> String {
-    format!(
-        "{name} has changed in the swarm since its move began, and not in netd: repeat the change there"
-    )
 }
 
 /// An obstacle for each volume of a single task that another service has on another node: netd keeps one copy of it.

@@ -152,6 +152,13 @@ pub(crate) fn is_parked(spec: &Value) -> bool {
         .any(|it| it == PARKED)
 }
 
+/// A sentence about a spec that is no longer the one that has moved.
+pub(crate) fn lost_change(name: &str) -> String {
+    format!(
+        "{name} has changed in the swarm since its move began, and not in netd: repeat the change there"
+    )
+}
+
 fn set_replicas(spec: &mut Value, count: Option<u64>) {
     if replicas(spec).is_some() && count.is_some() {
         spec["Mode"]["Replicated"]["Replicas"] = json!(count);

@@ -302,7 +302,7 @@ impl Migration {
         services.retain(|it| !spec::is_job(&it.spec) && !spec::is_parked(&it.spec));
         for it in &services {
             if spec::replicas(&it.spec) != group.services[it.name()].replicas {
-                (self.report)(crate::plan::lost_change(it.name()));
+                (self.report)(spec::lost_change(it.name()));
             }
         }
         // The survey lacks the tasks that have started since.
