@@ -19,7 +19,7 @@ use crate::data::{idle_copies, other_copies};
 use crate::error::{Result, found, obstacles, refuse};
 use crate::holders::user_of;
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
-use crate::objects::service_of_task;
+use crate::objects::{Object, service_of_task};
 use crate::plan::{groups, select};
 use crate::room::start_order;
 use crate::session::{Migration, unless_aside};
@@ -364,12 +364,11 @@ impl Migration {
         let swarm = Side::Swarm(survey.manager());
         self.check_files(group).await?;
         (self.report)(format!("{}: starting the swarm's tasks", group.name()));
-        let is_switched = self
-            .services(Side::Netd, group)
-            .await?
-            .iter()
-            .any(|it| it.spec["Labels"][Handover::LABEL] == Handover::Standby.as_str());
-        if !is_switched {
+        let own = self.services(Side::Netd, group).await?;
+        let is_switched =
+            |it: &Object| it.spec["Labels"][Handover::LABEL] == Handover::Standby.as_str();
+        // A group that is down has no ports in netd, and must not wait for its nodes.
+        if !own.is_empty() && !own.iter().any(is_switched) {
             self.set_ports(survey, group, Some(Handover::Active))
                 .await?;
         }

@@ -558,6 +558,18 @@ refuses 'writer may still write on n2' migrate back writer --force
 daemon start n2
 eventually migrate back writer
 
+# The fault of a node without a part in it does not keep a returning service down.
+start alone --constraint node.hostname==n1 --stop-signal TERM --stop-grace-period 3s --mount src=alone,dst=/data web:1 sleep 999
+eventually in_swarm n1 alone touch /data/file
+eventually migrate move alone
+"$PROGRAMS/netctl" --socket n1.sock migrate back alone 2>leaving &
+returning=$!
+eventually grep -q 'removing the services' leaving
+daemon kill n2
+eventually in_swarm n1 alone ls /data/file
+daemon start n2
+wait $returning
+
 # Neither direction overlooks a node that only netd has.
 start agent --mode global web:1
 eventually prints 2/2 swarm service ls -f name=agent --format '{{.Replicas}}'
