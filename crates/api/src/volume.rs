@@ -83,6 +83,9 @@ pub struct VolumeOwner {
     /// Whether a task waits for a node, which then becomes the owner. Only managers' answers to nodes have this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_awaited: bool,
+    /// Whether a takeover is about to return it to the swarm. Only managers' answers to nodes have this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_returning: bool,
     /// Whether a scheduled job is going to use it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_scheduled: bool,

@@ -1,6 +1,8 @@
 //! The journal of `netctl migrate`, as far as its labels show it.
 
-use model::spec::{BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, SwarmClaim};
+use model::spec::{
+    BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, RETURNING_LABEL, SwarmClaim,
+};
 
 use crate::object::Config;
 use crate::state::State;
@@ -30,19 +32,24 @@ impl State {
     /// Whether a return to the swarm would need this volume.
     #[must_use]
     pub fn is_borrowed(&self, volume: &str) -> bool {
-        self.journal_lists(BORROWED_LABEL, volume)
+        self.journal_list(BORROWED_LABEL).any(|it| it == volume)
     }
 
     /// Whether a return to the swarm is about to remove this service.
     #[must_use]
     pub fn is_leaving(&self, service: &str) -> bool {
-        self.journal_lists(LEAVING_LABEL, service)
+        self.journal_list(LEAVING_LABEL).any(|it| it == service)
     }
 
-    fn journal_lists(&self, label: &str, name: &str) -> bool {
+    /// The volumes that a return is about to give to the swarm.
+    pub fn returning_volumes(&self) -> impl Iterator<Item = &str> {
+        self.journal_list(RETURNING_LABEL)
+    }
+
+    fn journal_list(&self, label: &str) -> impl Iterator<Item = &str> {
         let names = self
             .takeover_journal()
             .and_then(|it| it.spec.labels.get(label));
-        names.is_some_and(|all| all.split(',').any(|it| it == name))
+        names.into_iter().flat_map(|it| it.split_terminator(','))
     }
 }

@@ -86,6 +86,11 @@ impl Error {
         !matches!(self, Self::Unguarded { .. } | Self::Displaced)
     }
 
+    /// Whether another attempt may succeed without the operator.
+    pub(crate) fn may_pass(&self) -> bool {
+        !matches!(self, Self::Displaced | Self::Timeout(_)) && self.offers().is_none()
+    }
+
     pub(crate) fn status(&self) -> Option<u16> {
         if let Self::Netd(error) = self {
             return error.status();

@@ -8,7 +8,9 @@ use std::path::PathBuf;
 use api::Client;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use model::spec::{BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, SwarmClaim};
+use model::spec::{
+    BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, RETURNING_LABEL, SwarmClaim,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -304,9 +306,11 @@ impl Journal {
             .filter(|_| is_open)
             .flat_map(Group::volumes);
         let leaving = self.groups.iter().filter(|it| it.is_leaving && is_open);
+        let returning = leaving.clone().flat_map(Group::volumes);
         let leaving = leaving.flat_map(|it| it.services.keys().map(String::as_str));
         let labels = json!({
             LEAVING_LABEL: Vec::from_iter(leaving).join(","),
+            RETURNING_LABEL: Vec::from_iter(BTreeSet::from_iter(returning.map(|it| &*it.name))).join(","),
             JOURNAL_LABEL: is_open.to_string(),
             IN_SWARM_LABEL: Vec::from_iter(BTreeSet::from_iter(in_swarm)).join(","),
             BORROWED_LABEL: Vec::from_iter(BTreeSet::from_iter(borrowed.map(|it| &it.name).chain(&self.devices).map(String::as_str))).join(","),

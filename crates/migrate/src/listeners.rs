@@ -10,9 +10,9 @@ use crate::error::Result;
 use crate::journal::{Group, Member};
 use crate::objects::items;
 use crate::plan::stated_texts;
-use crate::session::Migration;
+use crate::session::{Migration, unless_aside};
 use crate::step::{Listener, Step};
-use crate::survey::Survey;
+use crate::survey::{Machine, Survey};
 use crate::switch::Side;
 
 impl Migration {
@@ -61,8 +61,14 @@ impl Migration {
             return Ok(());
         }
         let is_awaited = |name: &str| !self.options.ignore.contains(&format!("tasks:{name}"));
+        // No switch of ports follows the return of a group with data.
+        let needs_all = matches!(side, Side::Netd) || !group.stops_first;
+        let is_needed = |machine: &Machine| {
+            let mut data = group.services.values().flat_map(Member::data_nodes);
+            needs_all || data.any(|it| *it == machine.node.name)
+        };
         self.until(async || {
-            let all = self.listeners(side, survey).await?;
+            let all = self.listeners_of(side, survey, is_needed).await?;
             let awaited = group.services.iter().filter(|it| is_awaited(it.0));
             Ok(awaited
                 .filter_map(|(name, it)| late(&all, name, it))
@@ -72,9 +78,19 @@ impl Migration {
     }
 
     pub(crate) async fn listeners(&self, side: Side<'_>, survey: &Survey) -> Result<Vec<Listener>> {
-        let asked = survey
-            .members()
-            .map(|it| self.on::<Vec<Listener>>(&it.1.node, Step::Listeners));
+        self.listeners_of(side, survey, |_| true).await
+    }
+
+    async fn listeners_of(
+        &self,
+        side: Side<'_>,
+        survey: &Survey,
+        is_needed: impl Fn(&Machine) -> bool,
+    ) -> Result<Vec<Listener>> {
+        let asked = survey.members().map(|(_, it)| {
+            let asking = self.on::<Vec<Listener>>(&it.node, Step::Listeners);
+            unless_aside(is_needed(it), asking)
+        });
         let all = try_join_all(asked).await?.into_iter().flatten();
         Ok(all
             .filter(|it| it.is_in_netd == matches!(side, Side::Netd))

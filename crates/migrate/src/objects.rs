@@ -16,6 +16,7 @@ pub(crate) struct Object {
     #[serde(rename = "ID")]
     pub(crate) id: String,
     pub(crate) version: Value,
+    pub(crate) updated_at: Value,
     pub(crate) spec: Value,
     pub(crate) previous_spec: Value,
     pub(crate) endpoint: Value,

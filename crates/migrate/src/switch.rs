@@ -27,8 +27,8 @@ const ATTEMPTS: usize = 10;
 /// Time for which all new tasks have to run: one without a health check counts as healthy at once.
 const MONITOR: Duration = Duration::from_secs(3);
 
-/// The states in which a task of the swarm has a container, or is about to.
-const LIVE: [&str; 6] = [
+/// The states in which a task has a container, or is about to.
+pub(crate) const LIVE: [&str; 6] = [
     "assigned",
     "accepted",
     "preparing",

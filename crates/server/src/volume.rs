@@ -137,6 +137,12 @@ pub(crate) async fn check_copies(
     let (store, mut warnings) = (agent.containers.volume_store(), Vec::new());
     for (index, name) in names.iter().enumerate() {
         let own = store.find(name).ok();
+        let claim = claims.of(agent, index, name).unwrap_or_default();
+        if claim.is_returning && by == Use::Container {
+            return Err(Refusal::Busy(format!(
+                "volume {name} is returning to the swarm: wait for `netctl migrate back`, or repeat that"
+            )));
+        }
         if own
             .as_ref()
             .is_some_and(|it| ScopeLabel::of(&it.settings.labels) == Some(ScopeLabel::Node))
@@ -146,7 +152,6 @@ pub(crate) async fn check_copies(
         let remedy = format!(
             "or create a volume of this node's own with `netctl volume create --label netd.scope=node {name}`"
         );
-        let claim = claims.of(agent, index, name).unwrap_or_default();
         let is_elsewhere = !claim.owner_id.is_empty() && Some(&claim.owner_id) != node.as_ref();
         let owner = &claim.owner;
         match (&claims, own) {

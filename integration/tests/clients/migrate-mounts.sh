@@ -220,14 +220,26 @@ wait $! && fail 'a volume has left a running container'
 prints '*the swarm runs these services again*' cat progress
 swarm rm -f reader >/dev/null
 
-# A return drops no update.
+# A return drops no update, and lets no container keep its volumes.
 eventually migrate move half --stop-order half_client,half_server
 "$PROGRAMS/netctl" --socket n1.sock migrate back half --ignore backups 2>returning &
 eventually grep -q 'removing the services' returning
 kill -STOP $!
 refuses 'half_server is half moved' docker service update -d --env-add NEW=1 half_server
+refuses 'volume half_data is returning' docker run --rm -v half_data:/data web:1 true
+refuses 'volume half_data has not moved' create late --mount src=half_data,dst=/data web:1
+# Neither does it end at a passing fault of dockerd.
+mv swarm/n1.sock hidden.sock
 kill -CONT $!
+eventually grep -q 'trying again' returning
+mv hidden.sock swarm/n1.sock
 wait $!
+in_swarm half_server ls /data/file >&2
+prints '*is in the swarm already' migrate back half
+
+# A move would end the rollback of a recent update.
+swarm service update -d --env-add NEW=1 half_server >/dev/null
+refuses 'half_server: it has been updated within a day*--ignore rollback' migrate move half
 swarm stack rm half >&2
 
 # The swarm enforces no list that it stores, and knows no encryption of a whole cluster.

@@ -229,7 +229,7 @@ pub enum CommandError {
     /// The config is the only way back to a swarm.
     #[error("this config is the journal of a takeover: see `netctl migrate forget`")]
     Journal,
-    /// A deploy has reached a service during its move.
+    /// An update has reached a service during its move or its return.
     #[error("service {0} is half moved: wait for `netctl migrate move` or `back`, or repeat that")]
     HalfMoved(String),
     /// The journal of a takeover has this name, port or volume in the swarm.

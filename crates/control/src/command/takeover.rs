@@ -2,8 +2,8 @@
 
 use model::Id;
 use model::spec::{
-    Availability, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, MOVED_LABEL, Returned, STEP_LABEL,
-    ServiceSpec, SwarmClaim,
+    Availability, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, MOVED_LABEL, RETURNING_LABEL,
+    Returned, STEP_LABEL, ServiceSpec, SwarmClaim,
 };
 
 use super::{CommandError, VolumeRefusal};
@@ -35,6 +35,8 @@ pub(super) fn check_claims(state: &State, spec: &ServiceSpec) -> Result<(), Comm
     let mut taken = state.swarm_claims();
     taken
         .retain(|it| !matches!(it, SwarmClaim::Volume(name) if state.volume_owner(name).is_some()));
+    let returning = state.returning_volumes();
+    taken.extend(returning.map(|it| SwarmClaim::Volume(it.to_owned())));
     check_swarm_claims(state, spec, &taken)
 }
 
@@ -138,6 +140,7 @@ pub fn forget_returned(draft: &mut Draft, returned: Returned) {
         let labels = &mut journal.spec.labels;
         labels.insert(IN_SWARM_LABEL.to_owned(), claims.join(","));
         labels.remove(LEAVING_LABEL);
+        labels.remove(RETURNING_LABEL);
         journal.spec.data = returned.journal;
         draft.put(journal);
     }

@@ -13,6 +13,7 @@ use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;
 use crate::survey::Survey;
+use crate::switch::LIVE;
 
 impl Migration {
     /// Records where the volumes are now: netd may have moved or added some.
@@ -256,9 +257,9 @@ fn note_tasks(
     (service, survey): (&Object, &Survey),
     tasks: &[api::cluster::Task],
 ) {
-    let live = tasks.iter().filter(|it| {
-        it.service == *name && ["preparing", "ready", "starting", "running"].contains(&&*it.state)
-    });
+    let live = tasks
+        .iter()
+        .filter(|it| it.service == *name && LIVE.contains(&&*it.state));
     member.started_on.extend(live.map(|it| it.node.clone()));
     if phase == Phase::Moved
         && let Some(own) = survey.own.iter().find(|it| it.name() == name)

@@ -4,6 +4,7 @@ mod addresses;
 mod contents;
 mod overlap;
 mod places;
+mod rollback;
 mod templates;
 
 use std::collections::BTreeSet;
@@ -78,6 +79,7 @@ pub(super) fn examine(
         check.remarks.object(options, "unused", reason);
     }
     check.tasks();
+    check.rollback();
     check.overlap(stops_first);
     check.placement();
     check.nodes();

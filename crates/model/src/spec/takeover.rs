@@ -12,6 +12,8 @@ pub const IN_SWARM_LABEL: &str = "netd.migrate.in-swarm";
 pub const BORROWED_LABEL: &str = "netd.migrate.borrowed";
 /// Its label with the names of the services that a return is about to remove, separated by commas. They take no update.
 pub const LEAVING_LABEL: &str = "netd.migrate.leaving";
+/// Its label with the names of their volumes. They take no new user, which would keep them from leaving.
+pub const RETURNING_LABEL: &str = "netd.migrate.returning";
 /// The label to which each step of a move gives a new value. Until its end, managers accept no other update.
 pub const STEP_LABEL: &str = "moved-from-swarm.step";
 /// The label of a service of a takeover: `false` from its creation, and `true` once its move has ended.

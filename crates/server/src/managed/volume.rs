@@ -172,6 +172,7 @@ pub(super) fn ownership(
         moving,
         is_on_device: false,
         is_awaited: false,
+        is_returning: false,
         is_scheduled: volume
             .services
             .iter()
@@ -237,6 +238,7 @@ pub(crate) async fn claims(
         .map(|it| VolumeOwner {
             is_on_device: is_on_device(&state, it),
             is_awaited: awaited.contains(it),
+            is_returning: state.returning_volumes().any(|name| name == it),
             ..claim(&state, &users, it)
         })
         .collect())

@@ -1,0 +1,60 @@
+//! The swarm keeps one earlier spec of a service, and parking replaces it.
+
+use std::time::{Duration, SystemTime};
+
+use super::Check;
+use crate::objects::{Object, text};
+use crate::spec;
+
+/// The time after an update in which its rollback is to be expected.
+const RECENT: Duration = Duration::from_secs(24 * 3600);
+
+impl Check<'_> {
+    pub(super) fn rollback(&mut self) {
+        if is_recently_updated(self.service, SystemTime::now()) {
+            let image = text(&spec::container(&self.service.previous_spec)["Image"]);
+            let reason = format!(
+                "it has been updated within a day, and after the move, a failed one too, no `service rollback` leads to its earlier spec, with the image {image}: roll it back first if you may need that"
+            );
+            self.remarks.object(self.options, "rollback", reason);
+        }
+    }
+}
+
+/// Whether a recent update has changed its containers. The way to a rolled back spec is no loss.
+fn is_recently_updated(service: &Object, now: SystemTime) -> bool {
+    let (previous, status) = (&service.previous_spec, &service.update_status);
+    let time = humantime::parse_rfc3339(text(&service.updated_at));
+    previous.is_object()
+        && spec::container(previous) != spec::container(&service.spec)
+        && !text(&status["State"]).starts_with("rollback")
+        && time.is_ok_and(|it| it + RECENT > now)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_a_recent_change_of_the_containers_counts() {
+        let counts = |earlier: &str, state: &str, now: &str| {
+            let spec = |image| json!({"TaskTemplate": {"ContainerSpec": {"Image": image}}});
+            let service = json!({
+                "UpdatedAt": "2027-01-01T12:00:00.123456789Z", "UpdateStatus": {"State": state},
+                "Spec": spec("web:2"), "PreviousSpec": spec(earlier),
+            });
+            let service = serde_json::from_value(service).unwrap();
+            is_recently_updated(&service, humantime::parse_rfc3339(now).unwrap())
+        };
+        assert!(counts("web:1", "completed", "2027-01-02T11:00:00Z"));
+        assert!(!counts("web:1", "completed", "2027-01-02T13:00:00Z"));
+        assert!(!counts("web:2", "completed", "2027-01-02T11:00:00Z"));
+        assert!(!counts(
+            "web:1",
+            "rollback_completed",
+            "2027-01-02T11:00:00Z"
+        ));
+    }
+}
