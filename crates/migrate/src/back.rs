@@ -110,8 +110,13 @@ impl Migration {
                     group.name()
                 ));
             }
-            if std::mem::take(&mut group.is_leaving) {
-                journal.enter(&self.netd, group, Phase::Moved).await?;
+            if std::mem::take(&mut group.is_leaving)
+                && let Err(fault) = journal.enter(&self.netd, group, Phase::Moved).await
+            {
+                (self.report)(format!(
+                    "netd refuses updates of {} until the next `move` or `back`: {fault}",
+                    group.name()
+                ));
             }
             (self.report)(format!("{}: still runs in netd", group.name()));
         }

@@ -219,6 +219,13 @@ impl Journal {
         })
     }
 
+    /// Counts a version as its own whose answer has not arrived. Only a command with the hold may do that.
+    pub(crate) async fn catch_up(&mut self, netd: &Client) -> Result<()> {
+        let newest = versions(netd).await?.pop_last();
+        self.number = self.number.max(newest.map_or(0, |it| it.0));
+        Ok(())
+    }
+
     pub(crate) fn exists(&self) -> bool {
         self.number > 0
     }

@@ -227,7 +227,7 @@ eventually grep -q 'removing the services' returning
 kill -STOP $!
 refuses 'half_server is half moved' docker service update -d --env-add NEW=1 half_server
 refuses 'volume half_data is returning' docker run --rm -v half_data:/data web:1 true
-refuses 'volume half_data has not moved' create late --mount src=half_data,dst=/data web:1
+refuses 'volume half_data is returning' create late --mount src=half_data,dst=/data web:1
 # Neither does it end at a passing fault of dockerd.
 mv swarm/n1.sock hidden.sock
 kill -CONT $!

@@ -232,6 +232,9 @@ pub enum CommandError {
     /// An update has reached a service during its move or its return.
     #[error("service {0} is half moved: wait for `netctl migrate move` or `back`, or repeat that")]
     HalfMoved(String),
+    /// A new user would keep a volume from its return, while its services are down.
+    #[error("{0} is returning to the swarm: wait for `netctl migrate back`, or repeat that")]
+    Returning(String),
     /// The journal of a takeover has this name, port or volume in the swarm.
     #[error(
         "{0} has not moved from dockerd: see `netctl migrate plan`, or `volume import --node`; if it is gone there, run `netctl migrate prepare`, or without a swarm `netctl migrate forget`; the label moved-from-swarm=no overrides this"
@@ -348,6 +351,7 @@ impl CommandError {
             | Self::DataUsed { .. }
             | Self::Journal
             | Self::HalfMoved(_)
+            | Self::Returning(_)
             | Self::InSwarm(_)
             | Self::SwarmNode(_)
             | Self::BadAlias { .. }

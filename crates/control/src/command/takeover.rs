@@ -29,14 +29,19 @@ pub(super) fn check_claims(state: &State, spec: &ServiceSpec) -> Result<(), Comm
     {
         return Err(CommandError::HalfMoved(spec.name.to_string()));
     }
+    let returning = state.returning_volumes();
+    let returning = Vec::from_iter(returning.map(|it| SwarmClaim::Volume(it.to_owned())));
+    if spec.labels.get(MOVED_LABEL).is_none_or(|it| it != "false")
+        && let Some(volume) = new_claim(state, spec, &returning)
+    {
+        return Err(CommandError::Returning(volume.to_string()));
+    }
     if !may_add_claims(state, spec) {
         return Ok(());
     }
     let mut taken = state.swarm_claims();
     taken
         .retain(|it| !matches!(it, SwarmClaim::Volume(name) if state.volume_owner(name).is_some()));
-    let returning = state.returning_volumes();
-    taken.extend(returning.map(|it| SwarmClaim::Volume(it.to_owned())));
     check_swarm_claims(state, spec, &taken)
 }
 
@@ -64,18 +69,28 @@ pub fn check_swarm_claims(
     spec: &ServiceSpec,
     taken: &[SwarmClaim],
 ) -> Result<(), CommandError> {
-    let (now, next) = (
-        state.named::<Service>(spec.name.as_str()),
-        state.service_with(spec),
-    );
-    let clash = taken
-        .iter()
-        .find(|claim| has(state, &next, claim) && !now.is_some_and(|it| has(state, it, claim)));
-    match clash {
+    match new_claim(state, spec, taken) {
         None => Ok(()),
         Some(SwarmClaim::Node(id)) => Err(CommandError::SwarmNode(id.clone())),
         Some(other) => Err(CommandError::InSwarm(other.to_string())),
     }
+}
+
+/// The first of `all` that a spec adds to its service.
+fn new_claim<'a>(
+    state: &State,
+    spec: &ServiceSpec,
+    all: &'a [SwarmClaim],
+) -> Option<&'a SwarmClaim> {
+    if all.is_empty() {
+        return None;
+    }
+    let (now, next) = (
+        state.named::<Service>(spec.name.as_str()),
+        state.service_with(spec),
+    );
+    all.iter()
+        .find(|claim| has(state, &next, claim) && !now.is_some_and(|it| has(state, it, claim)))
 }
 
 /// Refuses a new `spec`, or a `changed` node, that leaves a running service no node within the constraints of its takeover.

@@ -1,5 +1,6 @@
 //! The steps that lead a group from any phase to the swarm: those of `back`, and of a failed move.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -7,9 +8,9 @@ use api::{NodeApi as _, Resource};
 use model::steering::Handover;
 
 use super::placements::local_volumes;
-use super::volumes::check_silent_writers;
+use super::volumes::{check_silent_writers, present_volumes};
 use crate::data::other_copies;
-use crate::error::{Error, Result, found, refuse};
+use crate::error::{Result, found, refuse};
 use crate::holders::user_of;
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::{Object, service_of_task};
@@ -26,21 +27,31 @@ const RETRIES: usize = 5;
 /// Time for a daemon that is ending to stop answering.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
+/// The state that the attempts of an undo share.
+struct Attempts {
+    faults: Vec<String>,
+    /// The volumes that were there before the stop. Unknown after an interruption: a prune may have emptied them.
+    present: Option<BTreeSet<(String, String)>>,
+}
+
 impl Migration {
     /// The restart of a daemon must not leave a stopped group down, so only a fault that comes twice ends this.
     pub(crate) async fn undo(&self, journal: &mut Journal, group: &mut Group) -> Result<()> {
         // A short limit for netd's tasks must not cut off the way back.
         let patient = self.with_timeout(self.options.timeout.max(MIN_TIMEOUT));
-        let mut faults = Vec::new();
+        let mut attempts = Attempts {
+            faults: Vec::new(),
+            present: (group.phase != Phase::Returning).then(BTreeSet::new),
+        };
         loop {
-            let attempt = Box::pin(patient.try_undo(journal, group, !faults.is_empty()));
+            let attempt = Box::pin(patient.try_undo(journal, group, &mut attempts));
             let Err(error) = attempt.await else {
                 return Ok(());
             };
             if group.phase == Phase::Moved {
                 return Err(error);
             }
-            let fault = error.to_string();
+            let (fault, faults) = (error.to_string(), &mut attempts.faults);
             if !group.stops_first
                 || !error.may_pass()
                 || faults.contains(&fault)
@@ -58,11 +69,13 @@ impl Migration {
         &self,
         journal: &mut Journal,
         group: &mut Group,
-        is_retry: bool,
+        attempts: &mut Attempts,
     ) -> Result<()> {
         let survey = &self.survey_with_volumes(group).await?;
-        if is_retry {
-            // The fault may have been that of the last record.
+        if !attempts.faults.is_empty() {
+            // The last record, or its answer, may have been lost.
+            self.check_hold().await?;
+            journal.catch_up(&self.netd).await?;
             journal.enter(&self.netd, group, group.phase).await?;
         }
         if group.phase == Phase::Swarm {
@@ -105,8 +118,6 @@ impl Migration {
         {
             journal.enter(&self.netd, group, Phase::Starting).await?;
         }
-        // After an interruption, a prune may have emptied them.
-        let has_seen_volumes = group.phase != Phase::Returning;
         // While netd has a service, its volumes may go to other nodes.
         let is_in_netd = group.services.keys().any(|it| survey.own(it).is_some());
         if matches!(group.phase, Phase::Switching | Phase::Moved)
@@ -131,11 +142,14 @@ impl Migration {
                 self.remove_services(survey, group).await?;
                 let own = self.netd.cluster_volumes().await?;
                 let due = stopped_part(survey, &own, group);
+                if let Some(present) = &mut attempts.present {
+                    present.extend(present_volumes(survey, &own, group));
+                }
                 self.park(survey, &due).await?;
                 self.remove_guards(group).await?;
                 self.give_volumes(survey, &due).await?;
-                if has_seen_volumes {
-                    self.note_emptied(survey, &own, group).await?;
+                if let Some(present) = &attempts.present {
+                    self.note_emptied(present, group).await?;
                 }
                 self.drop_empty_unnamed(group).await?;
             }

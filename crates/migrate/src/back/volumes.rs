@@ -218,24 +218,15 @@ impl Migration {
         Ok(())
     }
 
-    /// Records the returned volumes that the stop of their tasks has emptied, as one with only a socket. They have
-    /// been in `before` or in netd's `own`, unlike a pruned one.
+    /// Records those of the `present` volumes that the stop of their tasks has emptied, as one with only a socket.
     pub(super) async fn note_emptied(
         &self,
-        before: &Survey,
-        own: &[api::Volume],
+        present: &BTreeSet<(String, String)>,
         group: &mut Group,
     ) -> Result<()> {
         let now = self.survey().await?;
-        let is_known = |survey: &Survey, node: &str, name: &str| {
-            let volume = survey.machine(node).ok().and_then(|it| it.volume(name));
-            volume.is_some_and(|it| !it.is_guard() && !it.is_vacated && !it.is_blocked())
-        };
         let is_emptied = |it: &VolumeCopy| {
-            let is_own = own
-                .iter()
-                .any(|own| own.name == it.name && own.node.as_ref() == Some(&it.node));
-            (is_own || is_known(before, &it.node, &it.source))
+            present.contains(&(it.node.clone(), it.name.clone()))
                 && now.machine(&it.node).is_ok()
                 && !now.has_files(&it.node, &it.name)
         };
@@ -248,6 +239,26 @@ impl Migration {
         }
         Ok(())
     }
+}
+
+/// The nodes and names of a group's volumes that dockerd has, or that are among netd's `own`. A pruned one is not.
+pub(super) fn present_volumes(
+    survey: &Survey,
+    own: &[api::Volume],
+    group: &Group,
+) -> Vec<(String, String)> {
+    let is_present = |it: &&VolumeCopy| {
+        let machine = survey.machine(&it.node).ok();
+        let in_dockerd = machine.and_then(|machine| machine.volume(&it.source));
+        in_dockerd.is_some_and(|it| !it.is_guard() && !it.is_vacated && !it.is_blocked())
+            || own
+                .iter()
+                .any(|own| own.name == it.name && own.node.as_ref() == Some(&it.node))
+    };
+    let present = group.volumes().into_iter().filter(is_present);
+    present
+        .map(|it| (it.node.clone(), it.name.clone()))
+        .collect()
 }
 
 /// Records the places and the number of a service's `tasks` in netd.

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use serde_json::json;
+
 use super::Check;
 use crate::objects::{Object, text};
 use crate::spec;
@@ -24,17 +26,26 @@ impl Check<'_> {
 /// Whether a recent update has changed its containers. The way to a rolled back spec is no loss.
 fn is_recently_updated(service: &Object, now: SystemTime) -> bool {
     let (previous, status) = (&service.previous_spec, &service.update_status);
-    let time = humantime::parse_rfc3339(text(&service.updated_at));
+    // Each new leader rewrites services with addresses, which changes their own time.
+    let times = [
+        &status["CompletedAt"],
+        &status["StartedAt"],
+        &service.updated_at,
+    ];
+    let time = times
+        .into_iter()
+        .find_map(|it| humantime::parse_rfc3339(text(it)).ok());
+    let containers =
+        |it| spec::fingerprint(&json!({"TaskTemplate": {"ContainerSpec": spec::container(it)}}));
     previous.is_object()
-        && spec::container(previous) != spec::container(&service.spec)
+        && !spec::is_parked(previous)
+        && containers(previous) != containers(&service.spec)
         && !text(&status["State"]).starts_with("rollback")
-        && time.is_ok_and(|it| it + RECENT > now)
+        && time.is_some_and(|it| it + RECENT > now)
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -42,7 +53,8 @@ mod tests {
         let counts = |earlier: &str, state: &str, now: &str| {
             let spec = |image| json!({"TaskTemplate": {"ContainerSpec": {"Image": image}}});
             let service = json!({
-                "UpdatedAt": "2027-01-01T12:00:00.123456789Z", "UpdateStatus": {"State": state},
+                "UpdatedAt": "2027-01-02T10:00:00Z",
+                "UpdateStatus": {"State": state, "StartedAt": "2027-01-01T12:00:00.123456789Z"},
                 "Spec": spec("web:2"), "PreviousSpec": spec(earlier),
             });
             let service = serde_json::from_value(service).unwrap();
