@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api::NodeApi as _;
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::join_all;
 use model::spec::unnamed_volume;
 use model::steering::Handover;
 use serde_json::Value;
@@ -132,15 +132,12 @@ impl Migration {
         Ok(())
     }
 
-    /// With a second update, so that a rollback in the swarm starts no task.
+    /// Parks and locks a group. A change that has come first ends an unfinished move, so that it takes effect in the swarm.
     async fn park_for_good(&self, survey: &Survey, group: &Group) -> Result<()> {
         self.park(survey, group).await?;
         let swarm = Side::Swarm(survey.manager());
-        let services = self.services(swarm, group).await?;
-        let parked = services.iter().filter(|it| !spec::is_job(&it.spec));
-        try_join_all(parked.map(|it| self.update(swarm, &it.id, spec::retire)))
-            .await
-            .map(drop)
+        self.lock(swarm, group).await?;
+        group.check_origins(&self.services(swarm, group).await?)
     }
 
     async fn move_waiting(&self, journal: &mut Journal, stacks: &[String]) -> Result<()> {
@@ -161,7 +158,7 @@ impl Migration {
             // Copies and earlier groups have taken time.
             let left = self.services(Side::Swarm(survey.manager()), group).await?;
             if left.len() < group.services.len() {
-                return Err(changed_meanwhile(group));
+                return Err(group.changed_meanwhile());
             }
             self.note_listeners(&survey, group).await?;
             journal.enter(&self.netd, group, Phase::Starting).await?;
@@ -179,7 +176,7 @@ impl Migration {
                     || !lost_members(group, &now).is_empty()
                     || !neighbours(group, &now).is_subset(&neighbours(group, &survey))
                 {
-                    return Err(changed_meanwhile(group));
+                    return Err(group.changed_meanwhile());
                 }
                 if group.stops_first {
                     // Earlier groups have taken time, and room.
@@ -283,11 +280,6 @@ impl Migration {
         self.set_ports(survey, group, None).await?;
         // A deploy may have reached the swarm meanwhile.
         self.park_for_good(survey, group).await?;
-        for service in self.services(Side::Swarm(survey.manager()), group).await? {
-            if spec::origin(&service.spec) != group.services[service.name()].origin {
-                (self.report)(spec::lost_change(service.name()));
-            }
-        }
         for service in self.services(Side::Netd, group).await? {
             if let Some(member) = group
                 .services
@@ -460,13 +452,6 @@ fn lost_members(group: &Group, survey: &Survey) -> Vec<String> {
     let all = group.services.iter();
     let lost = all.filter(|it| survey.service(&it.1.id).is_none());
     Vec::from_iter(lost.map(|it| format!("the swarm has lost {}", it.0)))
-}
-
-fn changed_meanwhile(group: &Group) -> Error {
-    Error::blocked(format!(
-        "{} has changed in the swarm meanwhile: try again",
-        group.name()
-    ))
 }
 
 /// Whether the swarm's services have the specs, and running ones the image, nodes and volumes, that the journal says.

@@ -25,6 +25,7 @@ mod guards;
 mod holders;
 mod journal;
 mod listeners;
+mod lock;
 mod losses;
 #[cfg(target_os = "linux")]
 mod node;

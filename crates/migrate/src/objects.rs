@@ -17,7 +17,9 @@ pub(crate) struct Object {
     pub(crate) id: String,
     pub(crate) version: Value,
     pub(crate) updated_at: Value,
+    #[serde(deserialize_with = "without_lock")]
     pub(crate) spec: Value,
+    #[serde(deserialize_with = "without_lock")]
     pub(crate) previous_spec: Value,
     pub(crate) endpoint: Value,
     pub(crate) update_status: Value,
@@ -28,6 +30,8 @@ pub(crate) struct Object {
 impl Object {
     /// The label with the stack of a parked service.
     pub(crate) const FORMER_STACK: &str = "netd.migrate.stack";
+    /// The missing config for which the swarm refuses updates of a parked service. The refusal shows this name.
+    pub(crate) const LOCK: &str = "service-has-moved-to-netd";
 
     pub(crate) fn name(&self) -> &str {
         text(&self.spec["Name"])
@@ -53,6 +57,14 @@ impl Object {
             self.id, self.version["Index"]
         )
     }
+}
+
+fn without_lock<'de, D: Deserializer<'de>>(input: D) -> Result<Value, D::Error> {
+    let mut spec = Value::deserialize(input)?;
+    if let Some(Value::Array(all)) = spec.pointer_mut("/TaskTemplate/ContainerSpec/Configs") {
+        all.retain(|it| it["ConfigName"] != Object::LOCK);
+    }
+    Ok(spec)
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

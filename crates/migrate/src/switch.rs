@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
-use crate::journal::Group;
+use crate::journal::{Group, Phase};
 use crate::objects::{Container, Object, items, text};
 use crate::session::{Migration, unless_aside};
 use crate::spec;
@@ -43,6 +43,28 @@ pub(crate) enum Side<'a> {
     Netd,
     /// By this manager.
     Swarm(&'a Node),
+}
+
+impl Group {
+    /// Fails if one of the swarm's services has got a change during the switch, which netd's lacks.
+    pub(crate) fn check_origins(&self, services: &[Object]) -> Result<()> {
+        let has_changed = |it: &Object| {
+            let member = &self.services[it.name()];
+            spec::origin(&it.spec) != member.origin
+                || !spec::is_parked(&it.spec) && spec::replicas(&it.spec) != member.replicas
+        };
+        if self.phase == Phase::Switching && services.iter().any(has_changed) {
+            return Err(self.changed_meanwhile());
+        }
+        Ok(())
+    }
+
+    pub(crate) fn changed_meanwhile(&self) -> Error {
+        Error::blocked(format!(
+            "{} has changed in the swarm meanwhile: try again",
+            self.name()
+        ))
+    }
 }
 
 impl Migration {
@@ -300,11 +322,7 @@ impl Migration {
         let swarm = Side::Swarm(survey.manager());
         let mut services = self.services(swarm, group).await?;
         services.retain(|it| !spec::is_job(&it.spec) && !spec::is_parked(&it.spec));
-        for it in &services {
-            if spec::replicas(&it.spec) != group.services[it.name()].replicas {
-                (self.report)(spec::lost_change(it.name()));
-            }
-        }
+        group.check_origins(&services)?;
         // The survey lacks the tasks that have started since.
         let tasks: Vec<Value> = self.call(swarm, Call::get("/tasks")).await?;
         let is_involved = |machine: &Machine| {

@@ -14,6 +14,21 @@ image() {
 }
 swarm load -q -i web.tar >/dev/null
 
+# Clients of dockerd's TCP port would miss the moved services.
+start gone --mount src=gone,dst=/data web:1
+eventually in_swarm gone touch /data/file
+nsenter --net="/run/netns/$LAB-n1" busybox nc -l -p 2375 &
+eventually refuses "port of Docker's API*--ignore hosts" migrate plan
+kill $!
+
+# A stack that has left both clusters needs no journal, and dockerd may use its names again.
+eventually migrate move gone
+for daemon in docker swarm; do $daemon service rm gone >/dev/null; done
+refuses 'gone needs the journal' migrate forget
+eventually netctl volume rm gone
+migrate forget >&2
+swarm run --rm --network none -v gone:/data web:1 touch /data/file
+
 image linked /data 'mkdir -p /data /srv; ln -s /data /srv/link'
 start linked --mount src=below,dst=/srv/link linked:1
 start many --replicas 2 --mount dst=/data web:1
@@ -123,8 +138,22 @@ eventually refuses 'would run twice' migrate move worker
 answer() { echo "$1" | script --quiet --return --command "$PROGRAMS/netctl --socket n1.sock migrate move worker" /dev/null; }
 refuses 'would run twice*not accepted' answer n
 prints '*--ignore twice*runs in netd*' answer y
-swarm service update -d --force worker >/dev/null
+swarm service update -d --config-rm service-has-moved-to-netd --force worker >/dev/null
 prints '*worker has changed in the swarm*' migrate status
+
+# An update that reaches the swarm during the switch takes effect there.
+start page -p mode=host,target=8080,published=8090 web:1
+eventually in_swarm page sh -c 'netstat -ltn | grep :8080'
+eventually prints 1/1 swarm service ls -f name=page --format '{{.Replicas}}'
+"$PROGRAMS/netctl" --socket n1.sock migrate --drain 3s move page 2>switching &
+eventually grep -q 'switching the ports' switching
+kill -STOP $!
+swarm service update -d --env-add NEW=1 page >/dev/null
+kill -CONT $!
+wait $! && fail 'a move has dropped an update'
+prints '*page has changed in the swarm meanwhile*' cat switching
+eventually prints 1 in_swarm page sh -c 'echo $NEW'
+swarm service rm page >/dev/null
 
 # A server with a published port outlasts a client without one.
 swarm network create -d overlay rows >/dev/null

@@ -143,7 +143,11 @@ prints web inside web cat /run/secrets/name
 prints '*moved-to-netd*' swarm service inspect -f '{{.PreviousSpec.TaskTemplate.Placement.Constraints}}' web
 refuses 'previous spec' netctl service rollback web
 refuses 'journal of a takeover' netctl config rm "$(netctl config ls -q)"
-swarm service update -d --env-add A=1 web >/dev/null
+for verb in 'update --env-add A=1 web' 'scale web=1' 'rollback web'; do
+    refuses 'service-has-moved-to-netd' swarm service $verb
+done
+prints '' swarm config ls -q -f name=service-has
+swarm service update -d --config-rm service-has-moved-to-netd --env-add A=1 web >/dev/null
 prints '*web has changed in the swarm*' migrate status
 swarm service update -d --env-rm A web >/dev/null
 update web --label-add changed=yes
@@ -204,7 +208,7 @@ netctl node update --label-add disk=fast n1 >/dev/null
 refuses 'label disk, which differs on n1' migrate back db
 netctl node update --label-rm disk n1 >/dev/null
 refuses 'has-moved-to-netd' swarm run --rm --network none -v named:/data web:1 true
-swarm service update -d --replicas 1 --constraint-rm node.id==moved-to-netd db >/dev/null
+swarm service update -d --replicas 1 --config-rm service-has-moved-to-netd --constraint-rm node.id==moved-to-netd db >/dev/null
 prints '*started db in the swarm again*' migrate status
 migrate move db >&2
 swarm node update --availability drain n2 >/dev/null
