@@ -39,12 +39,18 @@ pub enum Error {
     /// A wait has reached the time limit.
     #[error("timed out: {0}")]
     Timeout(String),
+    /// A node has stopped answering during a wait for this.
+    #[error("a node has stopped answering, while waiting for: {0}")]
+    Silent(String),
+    /// An update of this group has reached the swarm during its move.
+    #[error("{0} has changed in the swarm meanwhile: try again")]
+    Changed(String),
     /// A move has failed, and has been undone.
     #[error("{0}\nthe swarm runs these services again")]
     Undone(Box<Self>),
-    /// A group runs in netd, but dockerd could mount volumes with the names of the moved ones.
+    /// A group runs in netd, but the swarm is not locked, or dockerd could mount volumes with the names of the moved ones.
     #[error(
-        "{cause}\n{group} runs in netd, but dockerd may still mount its volumes: repeat this command"
+        "{cause}\n{group} runs in netd, but dockerd may still start its tasks or mount its volumes: repeat this command"
     )]
     Unguarded { group: String, cause: Box<Self> },
     /// A command has failed between two states.

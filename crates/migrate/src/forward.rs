@@ -158,7 +158,7 @@ impl Migration {
             // Copies and earlier groups have taken time.
             let left = self.services(Side::Swarm(survey.manager()), group).await?;
             if left.len() < group.services.len() {
-                return Err(group.changed_meanwhile());
+                return Err(Error::Changed(group.name()));
             }
             self.note_listeners(&survey, group).await?;
             journal.enter(&self.netd, group, Phase::Starting).await?;
@@ -176,7 +176,7 @@ impl Migration {
                     || !lost_members(group, &now).is_empty()
                     || !neighbours(group, &now).is_subset(&neighbours(group, &survey))
                 {
-                    return Err(group.changed_meanwhile());
+                    return Err(Error::Changed(group.name()));
                 }
                 if group.stops_first {
                     // Earlier groups have taken time, and room.
@@ -278,8 +278,11 @@ impl Migration {
             self.park(survey, group).await?;
         }
         self.set_ports(survey, group, None).await?;
-        // A deploy may have reached the swarm meanwhile.
-        self.park_for_good(survey, group).await?;
+        // Only a change in the swarm is a reason to return now.
+        match self.park_for_good(survey, group).await {
+            Err(change @ (Error::Changed(_) | Error::Displaced)) => return Err(change),
+            parked => guarded = guarded.and(parked),
+        }
         for service in self.services(Side::Netd, group).await? {
             if let Some(member) = group
                 .services
@@ -367,8 +370,8 @@ impl Migration {
         }
         self.note_specs(group).await?;
         journal.enter(&self.netd, group, Phase::Switching).await?;
-        // The wait may be interrupted. Both steps come again at the end, and a missing guard is an error only there.
-        self.park_for_good(survey, group).await?;
+        // The wait may be interrupted. Both steps come again at the end, and their faults count only there.
+        let _ = self.park_for_good(survey, group).await;
         let _ = self.add_guards(group).await;
         self.await_health(survey, group).await?;
         self.until(async || self.idle_volumes(group).await).await

@@ -21,6 +21,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(150);
 const QUIET: Duration = Duration::from_secs(10);
 /// Time for the answer of a node that has no part in a step.
 const ASIDE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Enough for the restart of a daemon, and for the swarm to find a lost node down.
+const MAX_SILENCE: Duration = Duration::from_secs(20);
 
 /// The choices of the operator.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +51,8 @@ pub struct Migration {
     pub(crate) report: fn(String),
     /// The ID under which this command keeps others out.
     hold: watch::Sender<Option<String>>,
+    /// The time for which a wait accepts faults in place of answers.
+    silence: Duration,
 }
 
 impl Migration {
@@ -60,6 +64,7 @@ impl Migration {
             options,
             report,
             hold: watch::Sender::default(),
+            silence: Duration::MAX,
         }
     }
 
@@ -72,6 +77,15 @@ impl Migration {
             },
             report: self.report,
             hold: self.hold.clone(),
+            silence: self.silence,
+        }
+    }
+
+    /// This command for waits in which tasks are down: a lost node ends them early, so that an undo goes on without it.
+    pub(crate) fn urgent(self) -> Self {
+        Self {
+            silence: MAX_SILENCE,
+            ..self
         }
     }
 
@@ -116,12 +130,17 @@ impl Migration {
 
     /// Waits until `missing` names nothing. Errors count as reasons to wait: a leader may be changing.
     pub(crate) async fn until(&self, missing: impl AsyncFn() -> Result<Vec<String>>) -> Result<()> {
-        let (start, mut reported) = (Instant::now(), Instant::now());
+        let start = Instant::now();
+        let (mut reported, mut answered) = (start, start);
+        let mut reasons = "the end of the tasks".to_owned();
         loop {
-            let reasons = missing()
-                .await
-                .unwrap_or_else(|it| vec![it.to_string()])
-                .join("; ");
+            let left = self.silence.saturating_sub(answered.elapsed());
+            let answer = timeout(left, missing()).await;
+            let answer = answer.map_err(|_| Error::Silent(reasons))?;
+            if answer.is_ok() {
+                answered = Instant::now();
+            }
+            reasons = answer.unwrap_or_else(|it| vec![it.to_string()]).join("; ");
             if reasons.is_empty() {
                 return Ok(());
             }

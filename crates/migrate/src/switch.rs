@@ -54,16 +54,9 @@ impl Group {
                 || !spec::is_parked(&it.spec) && spec::replicas(&it.spec) != member.replicas
         };
         if self.phase == Phase::Switching && services.iter().any(has_changed) {
-            return Err(self.changed_meanwhile());
+            return Err(Error::Changed(self.name()));
         }
         Ok(())
-    }
-
-    pub(crate) fn changed_meanwhile(&self) -> Error {
-        Error::blocked(format!(
-            "{} has changed in the swarm meanwhile: try again",
-            self.name()
-        ))
     }
 }
 
@@ -316,6 +309,7 @@ impl Migration {
         let periods = all.filter_map(|it| spec::container(&it?.spec)["StopGracePeriod"].as_u64());
         let longest = Duration::from_nanos(periods.max().unwrap_or(0));
         self.with_timeout(self.options.timeout.saturating_add(longest))
+            .urgent()
     }
 
     async fn park_at_once(&self, survey: &Survey, group: &Group) -> Result<()> {

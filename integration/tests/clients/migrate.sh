@@ -345,7 +345,7 @@ netctl service rm rival >&2
 swarm service rm waiter >&2
 # dockerd cannot make a guard in place of a file.
 touch swarm/n2/volumes/store
-eventually refuses 'large runs in netd, but dockerd may still mount' migrate move large
+eventually refuses 'large runs in netd, but dockerd may still*mount' migrate move large
 rm swarm/n2/volumes/store
 prints '*has moved before*' migrate move large
 netctl service rm store >&2
@@ -567,12 +567,26 @@ start alone --constraint node.hostname==n1 --stop-signal TERM --stop-grace-perio
 eventually in_swarm n1 alone touch /data/file
 eventually migrate move alone
 "$PROGRAMS/netctl" --socket n1.sock migrate back alone 2>leaving &
-returning=$!
 eventually grep -q 'removing the services' leaving
 daemon kill n2
 eventually in_swarm n1 alone ls /data/file
 daemon start n2
-wait $returning
+wait $!
+
+# Nor does the loss of one that has only a task without data.
+stack=(--label com.docker.stack.namespace=pair --stop-signal TERM --stop-grace-period 3s)
+start pair_db "${stack[@]}" --constraint node.hostname==n1 --mount src=pair,dst=/data web:1 sleep 999
+start pair_agent "${stack[@]}" --mode global web:1 sleep 999
+eventually prints '1/1 2/2' sorted swarm service ls -f name=pair_ --format '{{.Replicas}}'
+eventually migrate move pair
+"$PROGRAMS/netctl" --socket n1.sock migrate back pair 2>parting &
+eventually grep -q 'removing the services' parting
+daemon kill n2
+wait $!
+prints '*trying again: a node has stopped answering*' cat parting
+for name in pair_db pair_agent; do in_swarm n1 $name true; done
+daemon start n2
+swarm service rm pair_db pair_agent >/dev/null
 
 # Neither direction overlooks a node that only netd has.
 start agent --mode global web:1

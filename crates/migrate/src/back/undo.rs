@@ -201,7 +201,8 @@ impl Migration {
             self.remove_at_once(survey, &part).await?;
         }
         let is_needed = |it: &Machine| group.has_started_on(&it.node.name);
-        self.await_ports_of(survey, group, |_| false, is_needed)
+        self.for_stops(survey, group)
+            .await_ports_of(survey, group, |_| false, is_needed)
             .await
     }
 
