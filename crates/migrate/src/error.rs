@@ -45,6 +45,11 @@ pub enum Error {
     /// An update of this group has reached the swarm during its move.
     #[error("{0} has changed in the swarm meanwhile: try again")]
     Changed(String),
+    /// Such an update has come after the stop of the swarm's tasks. An undo would start all of them with an untried spec.
+    #[error(
+        "{0} runs in netd, without a change that has reached the swarm during its move: see `netctl migrate status`"
+    )]
+    Diverged(String),
     /// A move has failed, and has been undone.
     #[error("{0}\nthe swarm runs these services again")]
     Undone(Box<Self>),
@@ -89,12 +94,15 @@ impl Error {
     }
 
     pub(crate) const fn undoes_move(&self) -> bool {
-        !matches!(self, Self::Unguarded { .. } | Self::Displaced)
+        !matches!(
+            self,
+            Self::Unguarded { .. } | Self::Diverged(_) | Self::Displaced
+        )
     }
 
     /// Whether another attempt may succeed without the operator.
     pub(crate) fn may_pass(&self) -> bool {
-        !matches!(self, Self::Displaced | Self::Timeout(_)) && self.offers().is_none()
+        !matches!(self, Self::Displaced) && self.offers().is_none()
     }
 
     pub(crate) fn status(&self) -> Option<u16> {

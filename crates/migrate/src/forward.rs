@@ -20,7 +20,7 @@ use crate::error::{Error, Result, refuse};
 use crate::guards::late_files;
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::items;
-use crate::plan::{Remarks, groups, removed, select};
+use crate::plan::{Remarks, changed, groups, removed, select};
 use crate::room::start_order;
 use crate::session::Migration;
 use crate::spec;
@@ -128,11 +128,14 @@ impl Migration {
         self.park_for_good(survey, group).await?;
         self.add_guards(group).await?;
         self.end_holds(survey, group).await?;
+        changed(group, survey)
+            .map(|it| spec::lost_change(it))
+            .for_each(self.report);
         (self.report)(format!("{}: has moved before", group.name()));
         Ok(())
     }
 
-    /// Parks and locks a group. A change that has come first ends an unfinished move, so that it takes effect in the swarm.
+    /// Parks and locks a group. During its move, a change that has come first is an error.
     async fn park_for_good(&self, survey: &Survey, group: &Group) -> Result<()> {
         self.park(survey, group).await?;
         let swarm = Side::Swarm(survey.manager());
@@ -278,10 +281,10 @@ impl Migration {
             self.park(survey, group).await?;
         }
         self.set_ports(survey, group, None).await?;
-        // Only a change in the swarm is a reason to return now.
+        // netd's tasks are healthy. Only a change that an undo can apply without a pause is a reason to return.
         match self.park_for_good(survey, group).await {
             Err(change @ (Error::Changed(_) | Error::Displaced)) => return Err(change),
-            parked => guarded = guarded.and(parked),
+            parked => guarded = parked.and(guarded),
         }
         for service in self.services(Side::Netd, group).await? {
             if let Some(member) = group
@@ -310,6 +313,9 @@ impl Migration {
             .await?;
         }
         journal.enter(&self.netd, group, Phase::Moved).await?;
+        if matches!(guarded, Err(Error::Diverged(_))) {
+            return guarded;
+        }
         guarded.map_err(|cause| Error::Unguarded {
             group: group.name(),
             cause: cause.into(),

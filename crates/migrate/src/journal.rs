@@ -188,6 +188,15 @@ impl Group {
         self.services.values().any(|it| it.id == service_id)
     }
 
+    /// Whether some of its services may run in neither cluster.
+    pub(crate) fn may_be_down(&self) -> bool {
+        self.stops_first
+            && matches!(
+                self.phase,
+                Phase::Switching | Phase::Returning | Phase::Resuming
+            )
+    }
+
     pub(crate) fn has_started_on(&self, node: &str) -> bool {
         self.services
             .values()

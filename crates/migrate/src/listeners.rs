@@ -61,11 +61,10 @@ impl Migration {
             return Ok(());
         }
         let is_awaited = |name: &str| !self.options.ignore.contains(&format!("tasks:{name}"));
-        // No switch of ports follows the return of a group with data.
-        let needs_all = matches!(side, Side::Netd) || !group.stops_first;
+        // No switch of ports follows the start of a group with data.
         let is_needed = |machine: &Machine| {
             let mut data = group.services.values().flat_map(Member::data_nodes);
-            needs_all || data.any(|it| *it == machine.node.name)
+            !group.stops_first || data.any(|it| *it == machine.node.name)
         };
         self.until(async || {
             let all = self.listeners_of(side, survey, is_needed).await?;

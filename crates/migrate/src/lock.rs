@@ -36,11 +36,12 @@ impl Migration {
         let configs: Vec<Object> = self.call(swarm, Call::get("/configs")).await?;
         let left = configs.iter().find(|it| it.name() == Object::LOCK);
         let services: Vec<Value> = self.call(swarm, Call::get("/services")).await?;
+        let parked = services.iter().filter(|it| spec::is_parked(&it["Spec"]));
         let is_open = |it: &&Value| match lock_of(&it["Spec"]) {
             Some(config) => left.is_some_and(|it| it.id == config),
-            None => group.has(text(&it["ID"])) && spec::is_parked(&it["Spec"]),
+            None => group.has(text(&it["ID"])),
         };
-        let open = Vec::from_iter(services.iter().filter(is_open).map(|it| text(&it["ID"])));
+        let open = Vec::from_iter(parked.filter(is_open).map(|it| text(&it["ID"])));
         let config = match left {
             Some(config) => config.id.clone(),
             None if open.is_empty() => return Ok(()),

@@ -61,7 +61,7 @@ pub(crate) fn is_pinned_to(spec: &Value, node: &Object) -> bool {
     pins.iter().any(|it| spec["Labels"][PINS] == *it)
 }
 
-fn hostname(node: &Object) -> &str {
+pub(crate) fn hostname(node: &Object) -> &str {
     text(&node.description["Hostname"])
 }
 
@@ -197,7 +197,7 @@ fn rename_label(spec: &mut Value, from: &str, to: &str) {
 fn pins<'a>(
     key: &str,
     wanted: &BTreeSet<String>,
-    all: impl Iterator<Item = (&'a String, &'a str)>,
+    all: impl Iterator<Item = (&'a str, &'a str)>,
 ) -> Vec<String> {
     let pin = |(name, value)| match (wanted.len(), wanted.contains(name)) {
         (1, true) => Some(format!("{key}=={value}")),
@@ -215,7 +215,7 @@ pub(crate) fn added_constraints(service: &Object, survey: &Survey, member: &Memb
         survey
             .machines
             .iter()
-            .map(|it| (&it.node.name, &*it.node.name)),
+            .map(|it| (&*it.node.name, &*it.node.name)),
     );
     all.retain(|pin| constraints(&service.spec).all(|it| translate_constraint(it, survey) != *pin));
     all
@@ -249,13 +249,26 @@ pub(crate) fn resume(spec: &mut Value, survey: &Survey, member: &Member) {
     } else {
         "node.id"
     };
-    let values = survey.members().map(|(it, machine)| {
+    // A silent node may come back. Its name in netd is then taken to be its hostname.
+    let values = survey.nodes.iter().map(|it| {
+        let member = survey.members().find(|known| known.0.id == it.id);
+        let name = member.map_or(hostname(it), |it| &it.1.node.name);
         (
-            &machine.node.name,
+            name,
             if is_by_name { hostname(it) } else { &*it.id },
+            member.is_some(),
         )
     });
-    let mut added = pins(key, &nodes, values);
+    // A node that has joined again has left a record with its name.
+    let values = values.filter(|it| it.2 || survey.machine(it.0).is_err());
+    let values = BTreeSet::from_iter(values.map(|it| (it.0, it.1)));
+    if member.is_loose
+        && member.volumes.is_empty()
+        && nodes.iter().any(|it| survey.machine(it).is_err())
+    {
+        nodes.clear();
+    }
+    let mut added = pins(key, &nodes, values.into_iter());
     added.retain(|pin| stated.iter().all(|it| it.replace(' ', "") != *pin));
     set_label(
         spec,

@@ -53,10 +53,13 @@ impl Group {
             spec::origin(&it.spec) != member.origin
                 || !spec::is_parked(&it.spec) && spec::replicas(&it.spec) != member.replicas
         };
-        if self.phase == Phase::Switching && services.iter().any(has_changed) {
-            return Err(Error::Changed(self.name()));
+        if self.phase != Phase::Switching || !services.iter().any(has_changed) {
+            Ok(())
+        } else if self.has_taken {
+            Err(Error::Diverged(self.name()))
+        } else {
+            Err(Error::Changed(self.name()))
         }
-        Ok(())
     }
 }
 
@@ -191,6 +194,10 @@ impl Migration {
             }
             Side::Swarm(_) | Side::Netd => Vec::new(),
         };
+        let nodes: Vec<Object> = self.call(side, Call::get("/nodes")).await?;
+        let ready = nodes.iter().filter(|it| it.status["State"] == "ready");
+        // A global service has no task on a lost node.
+        let ready = ready.count().max(1) as u64;
         let lack = group.services.iter().filter_map(|(name, member)| {
             let service = services.iter().find(|it| it.name() == name);
             // The operator has removed it.
@@ -204,7 +211,7 @@ impl Migration {
                 service.map(|it| &it.id),
                 service.and_then(|it| spec::replicas(&it.spec)),
             );
-            let wanted = (member.running as u64).min(replicas.unwrap_or(u64::MAX));
+            let wanted = (member.running as u64).min(replicas.unwrap_or(ready));
             let key = format!("tasks:{name}");
             let own = || tasks.iter().filter(|it| it["ServiceID"] == json!(id));
             let running = own().filter(|it| is_healthy(it)).count();
@@ -316,7 +323,9 @@ impl Migration {
         let swarm = Side::Swarm(survey.manager());
         let mut services = self.services(swarm, group).await?;
         services.retain(|it| !spec::is_job(&it.spec) && !spec::is_parked(&it.spec));
-        group.check_origins(&services)?;
+        if !group.has_taken {
+            group.check_origins(&services)?;
+        }
         // The survey lacks the tasks that have started since.
         let tasks: Vec<Value> = self.call(swarm, Call::get("/tasks")).await?;
         let is_involved = |machine: &Machine| {

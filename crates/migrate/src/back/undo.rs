@@ -8,9 +8,9 @@ use api::{NodeApi as _, Resource};
 use model::steering::Handover;
 
 use super::placements::local_volumes;
-use super::volumes::{check_silent_writers, present_volumes};
+use super::volumes::{check_data_nodes, check_silent_writers, present_volumes};
 use crate::data::other_copies;
-use crate::error::{Result, found, refuse};
+use crate::error::{Error, Result, found, refuse};
 use crate::holders::user_of;
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::{Object, service_of_task};
@@ -52,7 +52,10 @@ impl Migration {
                 return Err(error);
             }
             let (fault, faults) = (error.to_string(), &mut attempts.faults);
+            // After the start of the swarm's tasks, a second wait would change nothing.
+            let is_late = matches!(error, Error::Timeout(_)) && group.phase != Phase::Returning;
             if !group.stops_first
+                || is_late
                 || !error.may_pass()
                 || faults.contains(&fault)
                 || faults.len() == RETRIES
@@ -180,9 +183,9 @@ impl Migration {
     /// Without the node of a half-moved volume, an old copy or none would seem to be the data.
     async fn survey_with_volumes(&self, group: &Group) -> Result<Survey> {
         let check = |survey: &Survey| {
-            let all = group.services.values().flat_map(Member::data_nodes);
-            let mut needed = all.filter(|_| !matches!(group.phase, Phase::Starting | Phase::Moved));
-            needed.try_for_each(|it| survey.machine(it).map(drop))
+            let all = group.services.values();
+            let mut due = all.filter(|_| !matches!(group.phase, Phase::Starting | Phase::Moved));
+            due.try_for_each(|it| check_data_nodes(it, group.may_be_down(), survey))
         };
         self.until(async || check(&self.survey().await?).map(|()| Vec::new()))
             .await?;

@@ -25,6 +25,7 @@ impl Migration {
                 .iter()
                 .any(|it| names_of_group.contains(&it.service) && user.contains(&it.id))
         };
+        let is_down = group.may_be_down();
         for (name, member) in &mut group.services {
             let Some(service) = survey.service(&member.id) else {
                 continue;
@@ -80,9 +81,7 @@ impl Migration {
                 note_files(member, &copies);
             }
             let nodes = BTreeSet::from_iter(member.volumes.iter().map(|it| &it.node));
-            for node in member.data_nodes() {
-                survey.machine(node)?;
-            }
+            check_data_nodes(member, is_down, survey)?;
             if nodes.len() > 1 && has_volumes_by_slot(&service.spec) {
                 return Err(Error::blocked(format!(
                     "the swarm cannot place the slots of {name} with their volumes on {}: bring all to one node with `netctl volume move`",
@@ -259,6 +258,17 @@ pub(super) fn present_volumes(
     present
         .map(|it| (it.node.clone(), it.name.clone()))
         .collect()
+}
+
+/// Fails without the nodes of a service's data. One without volumes can wait for its node alone, while the others start.
+pub(super) fn check_data_nodes(member: &Member, is_down: bool, survey: &Survey) -> Result<()> {
+    let can_wait = |node: &str| {
+        is_down
+            && member.volumes.is_empty()
+            && survey.nodes.iter().any(|it| spec::hostname(it) == node)
+    };
+    let mut needed = member.data_nodes().into_iter().filter(|it| !can_wait(it));
+    needed.try_for_each(|it| survey.machine(it).map(drop))
 }
 
 /// Records the places and the number of a service's `tasks` in netd.
