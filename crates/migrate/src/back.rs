@@ -4,6 +4,7 @@ mod check;
 mod clients;
 mod placements;
 mod settings;
+mod split;
 mod undo;
 mod volumes;
 

@@ -27,8 +27,12 @@ impl Migration {
             if !journal.is_final {
                 let survey = self.survey().await?;
                 self.check_end(&survey, &journal).await?;
-                self.copy_unused(&survey, &self.on(survey.manager(), Step::Secrets).await?)
-                    .await?;
+                self.copy_unused(
+                    &survey,
+                    &journal,
+                    &self.on(survey.manager(), Step::Secrets).await?,
+                )
+                .await?;
                 self.declare_devices(stray_volumes(&survey)).await?;
                 for (_, machine) in survey.members().filter(|it| it.1.manages_swarm()) {
                     let path: PathBuf = self.on(&machine.node, Step::SaveSwarm).await?;

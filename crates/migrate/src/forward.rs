@@ -95,6 +95,39 @@ impl Migration {
         .await
     }
 
+    /// Gives the ports of an interrupted move back while the swarm's tasks run: updates there must reach the clients.
+    ///
+    /// # Errors
+    /// When a cluster does not answer.
+    pub async fn interrupt(&self) -> Result<()> {
+        let journal = Journal::read(&self.netd).await?;
+        let is_switching = |it: &&Group| it.phase == Phase::Switching && !it.stops_first;
+        for group in journal
+            .groups
+            .iter()
+            .filter(is_switching)
+            .filter(|_| self.has_held())
+        {
+            let survey = self.survey().await?;
+            let swarm = Side::Swarm(survey.manager());
+            let serves = async || {
+                let all = self.services(swarm, group).await?;
+                let is_parked = all.iter().any(|it| spec::is_parked(&it.spec));
+                Ok::<_, Error>(!is_parked && self.lacking_tasks(swarm, group).await?.is_empty())
+            };
+            if serves().await? {
+                self.set_ports(&survey, group, Some(Handover::Standby))
+                    .await?;
+                // The request that parks them may have been on its way.
+                if !serves().await? {
+                    self.set_ports(&survey, group, Some(Handover::Active))
+                        .await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn park_again(&self, survey: &Survey, group: &Group) -> Result<()> {
         refuse(removed(group, survey).map(|it| it.1).collect())?;
         let mut remarks = Remarks::default();
@@ -208,7 +241,7 @@ impl Migration {
         let Err(error) = moved else {
             if group.services.values().any(|it| it.image.is_some()) {
                 (self.report)(format!(
-                    "{}: its images are copies: from now on, build or load them in netd, and use `stack deploy --pull` or `service update --image`",
+                    "{}: its images are copies: from now on, build or load them on a manager of netd; `netctl stack deploy` needs --pull",
                     group.name()
                 ));
             }

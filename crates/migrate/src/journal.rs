@@ -122,6 +122,9 @@ pub(crate) struct Member {
     /// Whether the swarm has a registry login for it.
     #[serde(default)]
     pub(crate) has_login: bool,
+    /// The IDs of its networks, secrets and configs in the swarm. netd has them, unless the operator has removed them.
+    #[serde(default)]
+    pub(crate) copied: BTreeSet<String>,
     /// The name by which netd finds its image, if that is another.
     pub(crate) image: Option<String>,
     /// The ID of the image that its tasks have run in the swarm.
@@ -275,6 +278,14 @@ impl Journal {
         }
         self.groups
             .extend((phase != Phase::Swarm).then(|| group.clone()));
+        self.write(netd).await
+    }
+
+    /// Records the two parts of a group in its place.
+    pub(crate) async fn split(&mut self, netd: &Client, rest: &Group, part: &Group) -> Result<()> {
+        self.groups
+            .retain(|it| !it.services.values().any(|it| rest.has(&it.id)));
+        self.groups.extend([part.clone(), rest.clone()]);
         self.write(netd).await
     }
 

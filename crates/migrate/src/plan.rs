@@ -404,9 +404,9 @@ impl Migration {
                     if group.stops_first
                         && group.services.len() > 1
                         && !spec::is_job(&service.spec)
-                        && spec::gives_up(&service.spec)
+                        && (spec::gives_up(&service.spec) || spec::restarts_late(&service.spec))
                     {
-                        shown.remarks.object(&self.options, name, "all services of its group start at once, and it stays down if it fails to reach one: let it restart without a limit".to_owned());
+                        shown.remarks.object(&self.options, name, "all services of its group start at once, and it stays down if it fails to reach one: let it restart without a limit, and within 30 s".to_owned());
                     }
                     for network in survey
                         .networks_of(service)

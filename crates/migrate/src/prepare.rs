@@ -41,7 +41,7 @@ impl Migration {
             for group in &mut waiting {
                 self.prepare_group(&survey, &secrets, group).await?;
             }
-            self.copy_unused(&survey, &secrets).await
+            self.copy_unused(&survey, &journal, &secrets).await
         })
         .await
     }
@@ -102,13 +102,24 @@ impl Migration {
                 );
             }
             member.image.clone_from(&images[&key]);
+            member.copied = used_ids([service].into_iter())
+                .into_iter()
+                .map(str::to_owned)
+                .collect();
         }
         Ok(())
     }
 
     /// Copies the networks, secrets and configs of no service.
-    pub(crate) async fn copy_unused(&self, survey: &Survey, secrets: &Secrets) -> Result<()> {
+    pub(crate) async fn copy_unused(
+        &self,
+        survey: &Survey,
+        journal: &Journal,
+        secrets: &Secrets,
+    ) -> Result<()> {
         let mut used = used_ids(survey.services.iter());
+        let moved = journal.groups.iter().flat_map(|it| it.services.values());
+        used.extend(moved.flat_map(|it| &it.copied).map(String::as_str));
         for (id, network) in &survey.networks {
             let own = self.own_network(network).await?;
             if own.is_some_and(|it| network_conflict(network, &it).is_some()) && used.insert(id) {

@@ -96,6 +96,11 @@ impl Migration {
         }
     }
 
+    /// Whether this command has got as far as the hold.
+    pub(crate) fn has_held(&self) -> bool {
+        self.hold.borrow().is_some()
+    }
+
     /// Renews the hold. It precedes each change: another command may have taken over while this one was suspended.
     pub(crate) async fn check_hold(&self) -> Result<()> {
         let Some(id) = self.hold.borrow().clone() else {

@@ -5,7 +5,7 @@ mod fingerprint;
 use std::collections::BTreeSet;
 
 pub(crate) use model::spec::MOVED_LABEL as MOVED;
-use model::spec::{STACK_LABEL, STEP_LABEL, clean_path};
+use model::spec::{FOLLOWS_TAG_LABEL, STACK_LABEL, STEP_LABEL, clean_path};
 use serde_json::{Value, json};
 
 pub(crate) use self::fingerprint::{fingerprint, origin};
@@ -139,6 +139,11 @@ pub(crate) fn reserves(service: &Object) -> bool {
 pub(crate) fn gives_up(spec: &Value) -> bool {
     let policy = &spec["TaskTemplate"]["RestartPolicy"];
     policy["Condition"] == "none" || policy["MaxAttempts"].as_u64() > Some(0)
+}
+
+/// Whether a task that fails stays down for more than 30 s.
+pub(crate) fn restarts_late(spec: &Value) -> bool {
+    spec["TaskTemplate"]["RestartPolicy"]["Delay"].as_u64() > Some(30_000_000_000)
 }
 
 /// Whether a task that succeeds stays down.
@@ -340,6 +345,12 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
     }
     if let Some(image) = &member.image {
         container["Image"] = json!(image);
+        let has_digest = text(&self::container(&service.spec)["Image"]).contains('@');
+        set_label(
+            &mut spec,
+            FOLLOWS_TAG_LABEL,
+            (!has_digest).then_some("true"),
+        );
     }
     // Unless it is stated, netd takes a `VOLUME` inside another volume for a part of that one.
     for path in member

@@ -15,15 +15,32 @@ image() {
 swarm load -q -i web.tar >/dev/null
 
 # Clients of dockerd's TCP port would miss the moved services.
-start gone --mount src=gone,dst=/data web:1
+echo old | swarm secret create rotated - >/dev/null
+start gone --secret rotated --mount src=gone,dst=/data web:1
 eventually in_swarm gone touch /data/file
 nsenter --net="/run/netns/$LAB-n1" busybox nc -l -p 2375 &
 eventually refuses "port of Docker's API*--ignore hosts" migrate plan
 kill $!
 
-# A stack that has left both clusters needs no journal, and dockerd may use its names again.
+# As in the swarm, an update follows a tag.
 eventually migrate move gone
-for daemon in docker swarm; do $daemon service rm gone >/dev/null; done
+docker tag web:1 former:1
+docker run --name release web:1 touch /release
+docker commit release web:1 >/dev/null
+docker rm release >/dev/null
+update gone --force --no-resolve-image
+eventually inside gone ls /release
+docker tag former:1 web:1
+
+# A secret that has been removed in netd stays so.
+netctl service update --secret-rm rotated gone >&2
+netctl secret rm rotated >/dev/null
+swarm service rm gone >/dev/null
+migrate prepare >&2
+prints '' netctl secret ls -q
+
+# A stack that has left both clusters needs no journal, and dockerd may use its names again.
+docker service rm gone >/dev/null
 refuses 'gone needs the journal' migrate forget
 eventually netctl volume rm gone
 migrate forget >&2
@@ -265,6 +282,10 @@ mv hidden.sock swarm/n1.sock
 wait $!
 in_swarm half_server ls /data/file >&2
 prints '*is in the swarm already' migrate back half
+
+# A client that is early would stay down for its delay.
+swarm service update -d --restart-delay 5m half_client >/dev/null
+refuses 'half_client: all services of its group start at once' migrate move half
 
 # A move would end the rollback of a recent update.
 swarm service update -d --env-add NEW=1 half_server >/dev/null

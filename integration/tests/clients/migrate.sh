@@ -477,6 +477,7 @@ eventually grep -q 'switching the ports' progress
 kill -INT $!
 wait $! && fail 'an interrupted move has succeeded'
 prints '*interrupted*repeat this command*' cat progress
+prints standby service loose '{{index .Spec.Labels "netd.handover"}}'
 swarm service scale -d loose=0 >/dev/null
 refuses 'loose has 0 replicas in the swarm' migrate back loose --force --ignore guest
 swarm service scale -d loose=1 >/dev/null
@@ -573,25 +574,29 @@ eventually in_swarm n1 alone ls /data/file
 daemon start n2
 wait $!
 
-# Nor does the loss of one that has only a task without data.
-stack=(--label com.docker.stack.namespace=pair --stop-signal TERM --stop-grace-period 3s)
-start pair_db "${stack[@]}" --constraint node.hostname==n1 --mount src=pair,dst=/data web:1 sleep 999
-start pair_agent "${stack[@]}" --mode global web:1 sleep 999
-eventually prints '1/1 2/2' sorted swarm service ls -f name=pair_ --format '{{.Replicas}}'
-eventually migrate move pair
-"$PROGRAMS/netctl" --socket n1.sock migrate back pair 2>parting &
-eventually grep -q 'removing the services' parting
-daemon kill n2
-wait $!
-prints '*trying again: a node has stopped answering*' cat parting
-for name in pair_db pair_agent; do in_swarm n1 $name true; done
-daemon start n2
-swarm service rm pair_db pair_agent >/dev/null
+# Nor does the loss of one that has only another service of its stack, with or without data.
+stack=(--label com.docker.stack.namespace=duo --stop-signal TERM --stop-grace-period 3s)
+start duo_db "${stack[@]}" --constraint node.hostname==n1 --mount src=duo_rows,dst=/data web:1 sleep 999
+for mount in type=tmpfs src=duo_logs; do
+    start duo_agent "${stack[@]}" --mode global --mount "$mount,dst=/logs" web:1 sleep 999
+    eventually prints '1/1 2/2' sorted swarm service ls -f name=duo_ --format '{{.Replicas}}'
+    eventually migrate move duo
+    "$PROGRAMS/netctl" --socket n1.sock migrate back duo 2>"$mount" &
+    eventually grep -q 'removing the services' "$mount"
+    daemon kill n2
+    eventually in_swarm n1 duo_db true
+    daemon start n2
+    wait $! || fail "$(cat "$mount")"
+    swarm service rm duo_agent >/dev/null
+done
 
 # Neither direction overlooks a node that only netd has.
+swarm service rm duo_db >/dev/null
 start agent --mode global web:1
 eventually prints 2/2 swarm service ls -f name=agent --format '{{.Replicas}}'
 eventually migrate move agent
+swarm node update --availability pause n2 >/dev/null
+refuses 'cannot start agent on n2' migrate back agent
 on swarm/n2 swarm leave >/dev/null
 swarm node rm --force n2 >/dev/null
 start last --replicas 0 web:1

@@ -1,15 +1,21 @@
 //! `migrate`: the takeover of a swarm.
 
 use std::io::{self, IsTerminal as _, Write};
+use std::time::Duration;
 
 use api::Client;
 use migrate::{GroupPlan, Migration, Phase, Plan, Remarks, ServicePlan};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::timeout;
 
 use super::input::confirm;
 use super::print::{object, warn};
 use crate::args::migrate::{Migrate, MigrateVerb};
 use crate::failure::Failure;
 use crate::output::Shown;
+
+/// Time in which an interrupted move gives the ports back.
+const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn execute(
     client: &Client,
@@ -81,8 +87,21 @@ async fn attended(
         }
     };
     tokio::select! {
-        ended = Box::pin(asking) => ended,
-        Ok(()) = tokio::signal::ctrl_c() => Err(Failure::Over(ADVICE.to_owned())),
+        ended = Box::pin(asking) => return ended,
+        Ok(()) = interruption() => {}
+    }
+    if let Ok(Err(fault)) = timeout(INTERRUPT_TIMEOUT, Box::pin(migration.interrupt())).await {
+        warn(&[format!("netd may keep the ports: {fault}")]);
+    }
+    Err(Failure::Over(ADVICE.to_owned()))
+}
+
+/// Ctrl-C, or the signal with which a pipeline cancels its job.
+async fn interruption() -> io::Result<()> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        pressed = tokio::signal::ctrl_c() => pressed,
+        _ = terminate.recv() => Ok(()),
     }
 }
 

@@ -293,6 +293,12 @@ impl Migration {
             text(&spec::container(&service.spec)["Image"]),
         );
         self.check_nodes(survey, service, member, remarks);
+        let runs_in_netd = |it: &Machine| {
+            survey
+                .own(name)
+                .is_some_and(|it| !spec::is_parked(&it.spec))
+                && it.node.spec.availability != api::cluster::Availability::Drain
+        };
         let (mut lacks, mut has_node) = (Vec::new(), false);
         for (theirs, machine) in survey.members() {
             let (node, path) = (&machine.node.name, format!("/images/{image}/json"));
@@ -326,7 +332,7 @@ impl Migration {
                 || member.volumes.iter().any(|it| it.node == *node)
                 || spec::is_global(&service.spec)
                     && is_allowed
-                    && theirs.spec["Availability"] == "active";
+                    && (theirs.spec["Availability"] == "active" || runs_in_netd(machine));
             lacks.extend(lack.map(|it| {
                 (
                     is_needed,

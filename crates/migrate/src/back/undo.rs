@@ -13,7 +13,7 @@ use crate::data::other_copies;
 use crate::error::{Error, Result, found, refuse};
 use crate::holders::user_of;
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
-use crate::objects::{Object, service_of_task};
+use crate::objects::{Object, list, service_of_task};
 use crate::room::start_order;
 use crate::session::{Migration, unless_aside};
 use crate::spec;
@@ -22,6 +22,8 @@ use crate::survey::{Machine, Survey};
 use crate::switch::Side;
 
 const MIN_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time for a node with data to answer again, before the services that do not need it go on.
+const SPLIT_DELAY: Duration = Duration::from_secs(10);
 /// The most different faults after which an undo begins again.
 const RETRIES: usize = 5;
 /// Time for a daemon that is ending to stop answering.
@@ -32,19 +34,44 @@ struct Attempts {
     faults: Vec<String>,
     /// The volumes that were there before the stop. Unknown after an interruption: a prune may have emptied them.
     present: Option<BTreeSet<(String, String)>>,
+    /// The groups that have been split off. Their tasks may need the others, so they are awaited last.
+    parts: Vec<Group>,
+    /// Whether this is such a group.
+    is_part: bool,
+}
+
+impl Attempts {
+    fn new(group: &Group) -> Self {
+        Self {
+            faults: Vec::new(),
+            present: (group.phase != Phase::Returning).then(BTreeSet::new),
+            parts: Vec::new(),
+            is_part: false,
+        }
+    }
 }
 
 impl Migration {
-    /// The restart of a daemon must not leave a stopped group down, so only a fault that comes twice ends this.
     pub(crate) async fn undo(&self, journal: &mut Journal, group: &mut Group) -> Result<()> {
         // A short limit for netd's tasks must not cut off the way back.
         let patient = self.with_timeout(self.options.timeout.max(MIN_TIMEOUT));
-        let mut attempts = Attempts {
-            faults: Vec::new(),
-            present: (group.phase != Phase::Returning).then(BTreeSet::new),
-        };
+        let mut attempts = Attempts::new(group);
+        let mut undone = patient.repeat_undo(journal, group, &mut attempts).await;
+        for part in &mut attempts.parts {
+            undone = undone.and(Box::pin(self.undo(journal, part)).await);
+        }
+        undone
+    }
+
+    /// The restart of a daemon must not leave a stopped group down, so only a fault that comes twice ends this.
+    async fn repeat_undo(
+        &self,
+        journal: &mut Journal,
+        group: &mut Group,
+        attempts: &mut Attempts,
+    ) -> Result<()> {
         loop {
-            let attempt = Box::pin(patient.try_undo(journal, group, &mut attempts));
+            let attempt = Box::pin(self.try_undo(journal, group, attempts));
             let Err(error) = attempt.await else {
                 return Ok(());
             };
@@ -74,7 +101,14 @@ impl Migration {
         group: &mut Group,
         attempts: &mut Attempts,
     ) -> Result<()> {
-        let survey = &self.survey_with_volumes(group).await?;
+        let brief = self.with_timeout(SPLIT_DELAY);
+        let survey = &match brief.survey_with_volumes(group).await {
+            Err(Error::Timeout(_)) => {
+                self.start_reachable(journal, group, attempts).await?;
+                self.survey_with_volumes(group).await?
+            }
+            survey => survey?,
+        };
         if !attempts.faults.is_empty() {
             // The last record, or its answer, may have been lost.
             self.check_hold().await?;
@@ -84,31 +118,7 @@ impl Migration {
         if group.phase == Phase::Swarm {
             return Ok(());
         }
-        let removed = group.services.iter().filter(|(name, it)| {
-            group.phase != Phase::Starting
-                && survey.service(&it.id).is_none()
-                && survey.own(name).is_some()
-        });
-        refuse(
-            removed
-                .map(|(name, _)| format!("only netd has {name} now: remove it there, too"))
-                .collect(),
-        )?;
-        let foreign = survey.own.iter().filter(|it| {
-            group.phase == Phase::Starting
-                && group.services.contains_key(it.name())
-                && it.spec["Labels"][spec::MOVED] != "false"
-        });
-        refuse(
-            foreign
-                .map(|it| {
-                    format!(
-                        "netd's {} has been deployed since the move began: remove it there",
-                        it.name()
-                    )
-                })
-                .collect(),
-        )?;
+        check_losses(group, survey)?;
         let is_untouched = |it: &Member| is_untouched(it, survey);
         if group.phase == Phase::Switching
             && group.stops_first
@@ -159,6 +169,10 @@ impl Migration {
             group.is_leaving = false;
             journal.enter(&self.netd, group, Phase::Resuming).await?;
         }
+        if group.phase == Phase::Resuming && attempts.is_part {
+            self.check_files(group).await?;
+            return self.resume_specs(survey, group).await;
+        }
         if group.phase == Phase::Resuming {
             self.resume(survey, group).await?;
             self.close(journal, group).await?;
@@ -166,6 +180,36 @@ impl Migration {
         self.remove_services(survey, group).await?;
         self.release_volumes(group).await?;
         journal.enter(&self.netd, group, Phase::Swarm).await
+    }
+
+    /// Starts the services of a stopped group that need no lost node. The `group` keeps the others.
+    async fn start_reachable(
+        &self,
+        journal: &mut Journal,
+        group: &mut Group,
+        attempts: &mut Attempts,
+    ) -> Result<()> {
+        let survey = self.survey().await.ok().filter(|_| group.may_be_down());
+        let Some(mut free) = survey.and_then(|it| group.split_off_reachable(&it)) else {
+            return Ok(());
+        };
+        let waiting = list(group.services.keys());
+        (self.report)(format!(
+            "{}: going on without {waiting}, whose node does not answer",
+            group.name()
+        ));
+        let mut own = Attempts {
+            present: attempts.present.clone(),
+            is_part: true,
+            ..Attempts::new(&free)
+        };
+        let mut started = journal.split(&self.netd, group, &free).await;
+        if started.is_ok() {
+            started = Box::pin(self.try_undo(journal, &mut free, &mut own)).await;
+        }
+        attempts.parts.push(free);
+        attempts.parts.extend(own.parts);
+        started
     }
 
     /// Has netd refuse updates of a group, unless one has come first.
@@ -351,6 +395,35 @@ impl Migration {
         }
         Ok(())
     }
+}
+
+/// Fails if an undo would remove a service that only netd has, or a deploy there.
+fn check_losses(group: &Group, survey: &Survey) -> Result<()> {
+    let removed = group.services.iter().filter(|(name, it)| {
+        group.phase != Phase::Starting
+            && survey.service(&it.id).is_none()
+            && survey.own(name).is_some()
+    });
+    refuse(
+        removed
+            .map(|(name, _)| format!("only netd has {name} now: remove it there, too"))
+            .collect(),
+    )?;
+    let foreign = survey.own.iter().filter(|it| {
+        group.phase == Phase::Starting
+            && group.services.contains_key(it.name())
+            && it.spec["Labels"][spec::MOVED] != "false"
+    });
+    refuse(
+        foreign
+            .map(|it| {
+                format!(
+                    "netd's {} has been deployed since the move began: remove it there",
+                    it.name()
+                )
+            })
+            .collect(),
+    )
 }
 
 /// Whether no move has stopped a service in the swarm.

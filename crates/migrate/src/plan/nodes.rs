@@ -27,6 +27,15 @@ const CHECKS: [&str; 7] = [
     "tunnel",
     "underlay",
 ];
+/// The settings of a cluster that a move does not copy.
+const SETTINGS: [(&str, &str); 3] = [
+    (
+        "/Spec/Orchestration/TaskHistoryRetentionLimit",
+        "--task-history-limit",
+    ),
+    ("/Spec/Dispatcher/HeartbeatPeriod", "--dispatcher-heartbeat"),
+    ("/Spec/CAConfig/NodeCertExpiry", "--cert-expiry"),
+];
 /// The room below which netd stores no image.
 const RESERVE_BYTES: u64 = 256 << 20;
 
@@ -57,6 +66,13 @@ impl Migration {
             );
         }
         let is_due = groups.iter().any(|it| it.phase == Phase::Swarm);
+        for (path, flag) in SETTINGS.into_iter().filter(|_| is_due) {
+            if swarm.pointer(path) != own.pointer(path) {
+                remarks.notes.insert(format!(
+                    "the swarm has another {flag}: see `netctl cluster update`"
+                ));
+            }
+        }
         if is_due && self.lifts_encryption(survey).await? {
             remarks.object(&self.options, "ingress", "only the swarm encrypts its ingress network: run `netctl network update ingress --encrypted`".to_owned());
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use model::spec::{Capabilities, STEP_LABEL, ServiceSpec, clean_path};
+use model::spec::{Capabilities, FOLLOWS_TAG_LABEL, STEP_LABEL, ServiceSpec, clean_path};
 use model::steering::Handover;
 use serde_json::{Value, json};
 
@@ -39,6 +39,7 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
         Handover::LABEL,
         MOVED,
         STEP_LABEL,
+        FOLLOWS_TAG_LABEL,
         ServiceSpec::ADDED_CONSTRAINTS,
         ServiceSpec::DATA_DIRS,
         ServiceSpec::DEPENDS_ON,

@@ -16,6 +16,8 @@ pub const LEAVING_LABEL: &str = "netd.migrate.leaving";
 pub const RETURNING_LABEL: &str = "netd.migrate.returning";
 /// The label to which each step of a move gives a new value. Until its end, managers accept no other update.
 pub const STEP_LABEL: &str = "moved-from-swarm.step";
+/// The label of a service whose image has had no digest in the swarm. As there, an update that replaces its tasks follows the tag.
+pub const FOLLOWS_TAG_LABEL: &str = "moved-from-swarm.follows-tag";
 /// The label of a service of a takeover: `false` from its creation, and `true` once its move has ended.
 pub const MOVED_LABEL: &str = "moved-from-swarm";
 

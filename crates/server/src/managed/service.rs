@@ -7,7 +7,7 @@ use control::{Draft, State, TaskState, UpdateState};
 use formats::Format;
 use images::Name;
 use model::Id;
-use model::spec::{Capabilities, Container, Mode};
+use model::spec::{Capabilities, Container, FOLLOWS_TAG_LABEL, Mode};
 
 use super::address::reach_warnings;
 use super::spec::{self, Same as _};
@@ -115,6 +115,50 @@ async fn resolve_image(
     let warning;
     (container.image, warning) = run_on(&agent.runtime, pinning).await?;
     Ok(warning)
+}
+
+/// Renews the digest that a takeover has added, in an update that replaces the tasks. Returns a warning if that fails.
+async fn follow_tag(
+    agent: &Handle,
+    spec: &mut model::spec::ServiceSpec,
+    now: &model::spec::ServiceSpec,
+) -> Result<Option<String>, Refusal> {
+    let (task, before) = (&mut spec.task, &now.task);
+    let replaces = task.force != before.force || task.process != before.process;
+    let same = task.process.container.as_mut().filter(|it| {
+        before
+            .process
+            .container
+            .as_ref()
+            .is_some_and(|now| now.image == it.image)
+    });
+    let (Some(container), Some(label)) = (same, now.labels.get(FOLLOWS_TAG_LABEL)) else {
+        // The steps of a move state it themselves.
+        if !now.is_step_of_move() {
+            spec.labels.remove(FOLLOWS_TAG_LABEL);
+        }
+        return Ok(None);
+    };
+    spec.labels
+        .insert(FOLLOWS_TAG_LABEL.to_owned(), label.clone());
+    let is_due = replaces && !now.is_step_of_move();
+    let Some((tag, digest)) = container.image.split_once('@').filter(|_| is_due) else {
+        return Ok(None);
+    };
+    let name: Name = tag.parse().map_err(images::Error::from)?;
+    let images = agent.images.clone();
+    let login = container.login.as_ref().map(node::images::credentials);
+    let pinning = Box::pin(async move { images.pin(&name, login.as_ref()).await });
+    let (pinned, fault) = run_on(&agent.runtime, pinning).await?;
+    if fault.is_some() {
+        return Ok(Some(format!(
+            "the service keeps its image: {tag} is neither on a manager nor in a registry"
+        )));
+    }
+    if !pinned.ends_with(digest) {
+        container.image = pinned;
+    }
+    Ok(None)
 }
 
 /// A warning if the tag next to a digest stands for another image on this node.
@@ -255,7 +299,9 @@ pub(crate) async fn update(
     inherited.extend(unchecked);
     inherited.extend(reach_warnings(agent, &state, slice::from_ref(&wanted)));
     let kept = command::keep_completed(&state, &found, &mut wanted);
+    let stale = follow_tag(agent, &mut wanted, &found.spec).await?;
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;
+    let warning = warning.or(stale);
     let existing = existing::find(agent, &state, &[&wanted]).await;
     let updating = manager.command(|draft| {
         let (before, version, spec) = (State::clone(draft), change.version, wanted.clone());
