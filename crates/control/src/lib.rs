@@ -77,7 +77,7 @@ pub use object::{
     VolumeUser, stack_of,
 };
 pub use rebalancer::{RebalancePlan, Unmovable};
-pub use replacement::{awaits_move, is_outdated};
+pub use replacement::{awaits_move, is_outdated, restarts_process};
 pub use roles::{Step, next_step};
 pub use schedule::{BadSchedule, Schedule};
 pub use scheduler::meets;

@@ -96,18 +96,26 @@ pub fn awaits_move(state: &State, service: &Service, task: &Task) -> bool {
 /// Whether tasks by these specs differ. Another login for the registry changes nothing for a task that has its image, nor do other
 /// labels for volumes that exist, but for their scope.
 fn differ(task: &Task, is: &TaskSpec, wanted: &TaskSpec) -> bool {
-    let without = |spec: &TaskSpec| {
-        let mut spec = spec.clone();
-        if let Some(container) = &mut spec.process.container {
-            container.login = None;
-            container.clear_volume_labels();
-        }
-        if task.status.running.is_some() {
-            spec.process.normalise();
-        }
-        spec
-    };
+    let without = |spec| essentials(spec, task.status.running.is_some());
     is != wanted && (without(is) != without(wanted) || scopes(is).ne(scopes(wanted)))
+}
+
+fn essentials(spec: &TaskSpec, has_run: bool) -> TaskSpec {
+    let mut spec = spec.clone();
+    if let Some(container) = &mut spec.process.container {
+        container.login = None;
+        container.clear_volume_labels();
+    }
+    if has_run {
+        spec.process.normalise();
+    }
+    spec
+}
+
+/// Whether an update is forced, or gives running tasks another process.
+#[must_use]
+pub fn restarts_process(is: &TaskSpec, wanted: &TaskSpec) -> bool {
+    is.force != wanted.force || essentials(is, true).process != essentials(wanted, true).process
 }
 
 /// Whether the ports of two endpoints are equal for the tasks behind them. Labels of the service determine the balancing, so a

@@ -31,6 +31,8 @@ impl Migration {
             let (mut journal, survey) = self.open().await?;
             self.check_stop_order(&survey, &journal.groups)?;
             let mut selected = select(groups(&survey, &journal), stacks)?;
+            // A group that is down must not wait behind one that cannot return.
+            selected.sort_by_key(|it| it.needs_lost_node(&survey));
             // One name may accept the obstacles of several groups, so all are shown.
             let mut reasons = BTreeSet::new();
             for group in &selected {

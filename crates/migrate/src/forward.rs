@@ -30,6 +30,8 @@ use crate::switch::Side;
 
 /// Time for the swarm's tasks of an unfinished return, before a move does without them.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time for the nodes to give the ports back after an interruption.
+const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Migration {
     /// Moves these stacks, or all if there is none, and continues an interrupted move.
@@ -112,17 +114,24 @@ impl Migration {
             let swarm = Side::Swarm(survey.manager());
             let serves = async || {
                 let all = self.services(swarm, group).await?;
-                let is_parked = all.iter().any(|it| spec::is_parked(&it.spec));
-                Ok::<_, Error>(!is_parked && self.lacking_tasks(swarm, group).await?.is_empty())
+                let is_stopped = all.iter().any(|it| {
+                    spec::is_parked(&it.spec)
+                        || spec::replicas(&it.spec) == Some(0)
+                            && group.services[it.name()].running > 0
+                });
+                Ok::<_, Error>(!is_stopped && self.lacking_tasks(swarm, group).await?.is_empty())
             };
             if serves().await? {
-                self.set_ports(&survey, group, Some(Handover::Standby))
-                    .await?;
+                let brief = self.with_timeout(INTERRUPT_TIMEOUT);
+                let given = brief
+                    .set_ports(&survey, group, Some(Handover::Standby))
+                    .await;
                 // The request that parks them may have been on its way.
                 if !serves().await? {
                     self.set_ports(&survey, group, Some(Handover::Active))
                         .await?;
                 }
+                given?;
             }
         }
         Ok(())
@@ -534,6 +543,7 @@ fn has_newcomer(group: &Group, survey: &Survey, journal: &Journal) -> bool {
         journal
             .groups
             .iter()
+            .filter(|it| !matches!(it.phase, Phase::Returning | Phase::Resuming))
             .any(|it| it.services.contains_key(name))
     };
     !neighbours(group, survey).iter().all(is_known)

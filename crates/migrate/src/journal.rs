@@ -286,6 +286,7 @@ impl Journal {
         self.groups
             .retain(|it| !it.services.values().any(|it| rest.has(&it.id)));
         self.groups.extend([part.clone(), rest.clone()]);
+        self.catch_up(netd).await?;
         self.write(netd).await
     }
 

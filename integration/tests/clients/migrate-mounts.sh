@@ -26,7 +26,7 @@ kill $!
 eventually migrate move gone
 docker tag web:1 former:1
 docker run --name release web:1 touch /release
-docker commit release web:1 >/dev/null
+docker commit --change 'CMD ["sleep", "999"]' release web:1 >/dev/null
 docker rm release >/dev/null
 update gone --force --no-resolve-image
 eventually inside gone ls /release

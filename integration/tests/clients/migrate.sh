@@ -473,7 +473,7 @@ rm progress
 
 # An interrupted move takes no change that it would lose, and a removed service has not moved.
 "$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m move loose --ignore places 2>progress &
-eventually grep -q 'switching the ports' progress
+eventually prints active service loose '{{index .Spec.Labels "netd.handover"}}'
 kill -INT $!
 wait $! && fail 'an interrupted move has succeeded'
 prints '*interrupted*repeat this command*' cat progress
@@ -589,6 +589,7 @@ for mount in type=tmpfs src=duo_logs; do
     wait $! || fail "$(cat "$mount")"
     swarm service rm duo_agent >/dev/null
 done
+prints '*going on without duo_agent*' cat src=duo_logs
 
 # Neither direction overlooks a node that only netd has.
 swarm service rm duo_db >/dev/null

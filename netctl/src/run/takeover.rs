@@ -90,8 +90,10 @@ async fn attended(
         ended = Box::pin(asking) => return ended,
         Ok(()) = interruption() => {}
     }
-    if let Ok(Err(fault)) = timeout(INTERRUPT_TIMEOUT, Box::pin(migration.interrupt())).await {
-        warn(&[format!("netd may keep the ports: {fault}")]);
+    match timeout(INTERRUPT_TIMEOUT, Box::pin(migration.interrupt())).await {
+        Ok(Ok(())) => {}
+        Ok(Err(fault)) => warn(&[format!("netd may keep the ports: {fault}")]),
+        Err(_) => warn(&["netd may keep the ports: a cluster does not answer".to_owned()]),
     }
     Err(Failure::Over(ADVICE.to_owned()))
 }

@@ -2,19 +2,26 @@
 
 use std::collections::BTreeSet;
 
-use super::volumes::check_data_nodes;
+use super::volumes::{check_data_nodes, check_silent_writers};
 use crate::journal::{Group, Member};
 use crate::survey::Survey;
 
 impl Group {
     /// Takes out the services that need no lost node, unless those are all or none. Users of one volume stay together.
     pub(super) fn split_off_reachable(&mut self, survey: &Survey) -> Option<Self> {
-        self.split_off(|it| check_data_nodes(it, true, survey).is_ok())
+        self.split_off(|name, it| is_reachable((name, it), survey))
     }
 
-    fn split_off(&mut self, is_reachable: impl Fn(&Member) -> bool) -> Option<Self> {
+    pub(super) fn needs_lost_node(&self, survey: &Survey) -> bool {
+        !self
+            .services
+            .iter()
+            .all(|it| is_reachable((it.0, it.1), survey))
+    }
+
+    fn split_off(&mut self, is_reachable: impl Fn(&str, &Member) -> bool) -> Option<Self> {
         let mut free = self.clone();
-        free.services.retain(|_, it| is_reachable(it));
+        free.services.retain(|name, it| is_reachable(name, it));
         loop {
             let (all, count) = (self.services.iter(), free.services.len());
             let waiting = all.filter(|it| !free.services.contains_key(it.0));
@@ -32,6 +39,12 @@ impl Group {
             .retain(|it, _| !free.services.contains_key(it));
         Some(free)
     }
+}
+
+fn is_reachable(service: (&str, &Member), survey: &Survey) -> bool {
+    check_data_nodes(service.1, true, survey)
+        .and_then(|()| check_silent_writers(service, survey))
+        .is_ok()
 }
 
 #[cfg(test)]
@@ -72,7 +85,7 @@ mod tests {
             stops_first: true,
             services: services.iter().map(member).collect(),
         };
-        let free = group.split_off(|it| it.volumes.iter().all(|it| it.node != "n2"));
+        let free = group.split_off(|_, it| it.volumes.iter().all(|it| it.node != "n2"));
         let free = Vec::from_iter(free.into_iter().flat_map(|it| it.services.into_keys()));
         assert_eq!(free.len() + group.services.len(), services.len());
         free

@@ -101,15 +101,15 @@ impl Migration {
         group: &mut Group,
         attempts: &mut Attempts,
     ) -> Result<()> {
-        let brief = self.with_timeout(SPLIT_DELAY);
-        let survey = &match brief.survey_with_volumes(group).await {
+        let (brief, is_retry) = (self.with_timeout(SPLIT_DELAY), !attempts.faults.is_empty());
+        let survey = &match brief.survey_with_volumes(group, is_retry).await {
             Err(Error::Timeout(_)) => {
                 self.start_reachable(journal, group, attempts).await?;
-                self.survey_with_volumes(group).await?
+                self.survey_with_volumes(group, is_retry).await?
             }
             survey => survey?,
         };
-        if !attempts.faults.is_empty() {
+        if is_retry {
             // The last record, or its answer, may have been lost.
             self.check_hold().await?;
             journal.catch_up(&self.netd).await?;
@@ -203,10 +203,12 @@ impl Migration {
             is_part: true,
             ..Attempts::new(&free)
         };
-        let mut started = journal.split(&self.netd, group, &free).await;
-        if started.is_ok() {
-            started = Box::pin(self.try_undo(journal, &mut free, &mut own)).await;
-        }
+        let starting = async {
+            self.check_hold().await?;
+            journal.split(&self.netd, group, &free).await?;
+            Box::pin(self.repeat_undo(journal, &mut free, &mut own)).await
+        };
+        let started = starting.await;
         attempts.parts.push(free);
         attempts.parts.extend(own.parts);
         started
@@ -225,11 +227,18 @@ impl Migration {
     }
 
     /// Without the node of a half-moved volume, an old copy or none would seem to be the data.
-    async fn survey_with_volumes(&self, group: &Group) -> Result<Survey> {
+    async fn survey_with_volumes(&self, group: &Group, is_retry: bool) -> Result<Survey> {
         let check = |survey: &Survey| {
-            let all = group.services.values();
+            let all = group.services.iter();
             let mut due = all.filter(|_| !matches!(group.phase, Phase::Starting | Phase::Moved));
-            due.try_for_each(|it| check_data_nodes(it, group.may_be_down(), survey))
+            due.try_for_each(|(name, it)| {
+                check_data_nodes(it, group.may_be_down(), survey)?;
+                // A first attempt refuses at once.
+                if is_retry && group.phase == Phase::Returning {
+                    check_silent_writers((name, it), survey)?;
+                }
+                Ok(())
+            })
         };
         self.until(async || check(&self.survey().await?).map(|()| Vec::new()))
             .await?;

@@ -117,14 +117,14 @@ async fn resolve_image(
     Ok(warning)
 }
 
-/// Renews the digest that a takeover has added, in an update that replaces the tasks. Returns a warning if that fails.
+/// Renews the digest that a takeover has added, in an update that replaces the tasks. Returns a warning if the tag has moved, or is unknown.
 async fn follow_tag(
     agent: &Handle,
     spec: &mut model::spec::ServiceSpec,
     now: &model::spec::ServiceSpec,
 ) -> Result<Option<String>, Refusal> {
     let (task, before) = (&mut spec.task, &now.task);
-    let replaces = task.force != before.force || task.process != before.process;
+    let replaces = control::restarts_process(before, task);
     let same = task.process.container.as_mut().filter(|it| {
         before
             .process
@@ -155,10 +155,12 @@ async fn follow_tag(
             "the service keeps its image: {tag} is neither on a manager nor in a registry"
         )));
     }
-    if !pinned.ends_with(digest) {
-        container.image = pinned;
+    if pinned.ends_with(digest) {
+        return Ok(None);
     }
-    Ok(None)
+    let notice = format!("{tag} stands for another image now: the tasks get {pinned}");
+    container.image = pinned;
+    Ok(Some(notice))
 }
 
 /// A warning if the tag next to a digest stands for another image on this node.
