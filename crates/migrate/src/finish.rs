@@ -1,5 +1,6 @@
 //! `finish`: saves the swarm's state, ends the swarm, and hands Docker's socket to netd.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use model::spec::SwarmClaim;
@@ -12,7 +13,7 @@ use crate::journal::{Group, Journal, Phase};
 use crate::objects::{Container, list, text};
 use crate::plan::{Remarks, changed, groups, revived};
 use crate::session::Migration;
-use crate::spec::lost_change;
+use crate::spec::{lost_change, placing_labels};
 use crate::step::Step;
 use crate::survey::{Machine, Survey};
 
@@ -192,6 +193,12 @@ impl Migration {
                 );
             }
         }
+        for reason in differing_labels(survey) {
+            remarks.object(&self.options, "labels", reason);
+        }
+        for reason in scattered_volumes(survey) {
+            remarks.object(&self.options, "scattered", reason);
+        }
         refuse(remarks.blockers.into_iter().collect())
     }
 
@@ -267,4 +274,37 @@ impl Migration {
         (self.report)(format!("{name}: netd has Docker's socket"));
         Ok(None)
     }
+}
+
+/// A sentence for each label that places a service of netd, and that a node has only in one cluster, or with another value.
+fn differing_labels(survey: &Survey) -> Vec<String> {
+    let mut reasons = Vec::new();
+    for (theirs, machine) in survey.members() {
+        for service in &survey.own {
+            let own = |key: &str| json!(machine.node.spec.labels.get(key));
+            let keys =
+                placing_labels(&service.spec).filter(|it| own(it) != theirs.spec["Labels"][it]);
+            reasons.extend(keys.map(|key| format!(
+                "{} is placed by the label {key}, which differs on {} in the swarm, and only netd's value would remain: see `netctl node update`",
+                service.name(), machine.node.name
+            )));
+        }
+    }
+    reasons
+}
+
+/// A sentence for each volume that stays in dockerd on several nodes. netd refuses its name only until the first import.
+fn scattered_volumes(survey: &Survey) -> Vec<String> {
+    let mut nodes = BTreeMap::<_, Vec<_>>::new();
+    for (machine, volume) in stray_volumes(survey).filter(|it| !it.1.is_device()) {
+        nodes
+            .entry(&volume.name)
+            .or_default()
+            .push(&machine.node.name);
+    }
+    let scattered = nodes.into_iter().filter(|it| it.1.len() > 1);
+    Vec::from_iter(scattered.map(|(name, nodes)| format!(
+        "volume {name} of no service has files on {}, and after one import, tasks on the other nodes would start without theirs: import each copy, and remove it from dockerd",
+        list(nodes)
+    )))
 }

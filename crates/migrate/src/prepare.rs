@@ -122,6 +122,7 @@ impl Migration {
         used.extend(moved.flat_map(|it| &it.copied).map(String::as_str));
         for (id, network) in &survey.networks {
             let own = self.own_network(network).await?;
+            let own = own.filter(|it| !is_leftover(it, survey));
             if own.is_some_and(|it| network_conflict(network, &it).is_some()) && used.insert(id) {
                 (self.report)(format!(
                     "the unused network {} is not copied: netd has another of that name",

@@ -86,10 +86,10 @@ pub(crate) fn constraints(spec: &Value) -> impl Iterator<Item = &str> {
 /// The labels of nodes in its constraints.
 pub(crate) fn placing_labels(spec: &Value) -> impl Iterator<Item = &str> {
     constraints(spec).filter_map(|it| {
-        it.split(['=', '!'])
-            .next()?
-            .trim()
-            .strip_prefix("node.labels.")
+        const PREFIX: &str = "node.labels.";
+        let key = it.split(['=', '!']).next()?.trim();
+        let (prefix, label) = key.split_at_checked(PREFIX.len())?;
+        prefix.eq_ignore_ascii_case(PREFIX).then_some(label)
     })
 }
 

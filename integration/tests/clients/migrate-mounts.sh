@@ -16,14 +16,19 @@ swarm load -q -i web.tar >/dev/null
 
 # Clients of dockerd's TCP port would miss the moved services.
 echo old | swarm secret create rotated - >/dev/null
-start gone --secret rotated --mount src=gone,dst=/data web:1
+start gone --constraint 'Node.Labels.dmz!=true' --secret rotated --mount src=gone,dst=/data web:1
 eventually in_swarm gone touch /data/file
 nsenter --net="/run/netns/$LAB-n1" busybox nc -l -p 2375 &
 eventually refuses "port of Docker's API*--ignore hosts" migrate plan
 kill $!
 
-# As in the swarm, an update follows a tag.
+# The end of the swarm drops no label that places a service, however its constraint is spelt.
 eventually migrate move gone
+swarm node update --label-add dmz=true n1 >/dev/null
+refuses 'gone is placed by the label dmz*--ignore labels' migrate finish --yes
+swarm node update --label-rm dmz n1 >/dev/null
+
+# As in the swarm, an update follows a tag.
 docker tag web:1 former:1
 docker run --name release web:1 touch /release
 docker commit --change 'CMD ["sleep", "999"]' release web:1 >/dev/null

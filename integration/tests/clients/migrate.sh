@@ -56,7 +56,9 @@ for node in n1 n2; do on swarm/$node run --rm --network none -v twice:/data web:
 start twice --replicas 0 --mount src=twice,dst=/data web:1
 start plugin --replicas 0 --mount src=far,dst=/data,volume-driver=rexray web:1
 refuses 'plugin*netd refuses it*twice has files on n1, n2' migrate plan
-refuses 'the swarm still has' migrate finish --yes
+for node in n1 n2; do on swarm/$node run --rm --network none -v scattered:/data web:1 touch /data/file; done
+refuses 'the swarm still has*scattered of no service has files on n1, n2' migrate finish --yes
+for node in n1 n2; do on swarm/$node volume rm scattered >/dev/null; done
 prints '' netctl service ls -q
 prints '' netctl secret ls -q
 swarm service rm twice plugin >/dev/null
