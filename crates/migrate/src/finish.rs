@@ -1,8 +1,9 @@
 //! `finish`: saves the swarm's state, ends the swarm, and hands Docker's socket to netd.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use api::cluster::Availability;
 use model::spec::SwarmClaim;
 use serde_json::{Value, json};
 
@@ -10,10 +11,10 @@ use crate::data::stray_volumes;
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
 use crate::journal::{Group, Journal, Phase};
-use crate::objects::{Container, list, text};
+use crate::objects::{Container, Object, list, text};
 use crate::plan::{Remarks, changed, groups, revived};
 use crate::session::Migration;
-use crate::spec::{lost_change, placing_labels};
+use crate::spec::lost_change;
 use crate::step::Step;
 use crate::survey::{Machine, Survey};
 
@@ -193,8 +194,9 @@ impl Migration {
                 );
             }
         }
-        for reason in differing_labels(survey) {
-            remarks.object(&self.options, "labels", reason);
+        self.check_autolock(survey, &mut remarks).await?;
+        for (name, reason) in survey.members().flat_map(differences) {
+            remarks.object(&self.options, name, reason);
         }
         for reason in scattered_volumes(survey) {
             remarks.object(&self.options, "scattered", reason);
@@ -276,21 +278,21 @@ impl Migration {
     }
 }
 
-/// A sentence for each label that places a service of netd, and that a node has only in one cluster, or with another value.
-fn differing_labels(survey: &Survey) -> Vec<String> {
-    let mut reasons = Vec::new();
-    for (theirs, machine) in survey.members() {
-        for service in &survey.own {
-            let own = |key: &str| json!(machine.node.spec.labels.get(key));
-            let keys =
-                placing_labels(&service.spec).filter(|it| own(it) != theirs.spec["Labels"][it]);
-            reasons.extend(keys.map(|key| format!(
-                "{} is placed by the label {key}, which differs on {} in the swarm, and only netd's value would remain: see `netctl node update`",
-                service.name(), machine.node.name
-            )));
-        }
-    }
-    reasons
+/// The obstacles of a node whose labels or availability would be lost: only netd's remain.
+fn differences((theirs, machine): (&Object, &Machine)) -> Vec<(&'static str, String)> {
+    let (node, own) = (&machine.node.name, &machine.node.spec);
+    let labels = theirs.spec["Labels"].as_object().into_iter().flatten();
+    let mut keys = BTreeSet::from_iter(labels.map(|it| it.0).chain(own.labels.keys()));
+    keys.retain(|it| json!(own.labels.get(*it)) != theirs.spec["Labels"][it]);
+    let availability = text(&theirs.spec["Availability"]);
+    let is_lifted = availability != "active" && own.availability == Availability::Active;
+    let labels = (!keys.is_empty()).then(|| ("labels", format!(
+        "{node} has other values for {} in the swarm, and only netd's labels would place tasks: see `netctl node update`", list(keys)
+    )));
+    let drains = is_lifted.then(|| ("drains", format!(
+        "{node} takes no tasks only in the swarm: run `netctl node update --availability {availability} {node}`"
+    )));
+    labels.into_iter().chain(drains).collect()
 }
 
 /// A sentence for each volume that stays in dockerd on several nodes. netd refuses its name only until the first import.

@@ -97,7 +97,7 @@ impl Migration {
         .await
     }
 
-    /// Gives the ports of an interrupted move back while the swarm's tasks run: updates there must reach the clients.
+    /// Gives the ports of an interrupted switch back to the cluster that accepts updates: those must reach the clients.
     ///
     /// # Errors
     /// When a cluster does not answer.
@@ -132,6 +132,22 @@ impl Migration {
                         .await?;
                 }
                 given?;
+            }
+        }
+        // Until a return closes a group, its updates go to netd.
+        let is_open =
+            |it: &&Group| it.phase == Phase::Resuming && !it.stops_first && !it.is_leaving;
+        for group in journal
+            .groups
+            .iter()
+            .filter(is_open)
+            .filter(|_| self.has_held())
+        {
+            if self.lacking_tasks(Side::Netd, group).await?.is_empty() {
+                let (survey, brief) = (self.survey().await?, self.with_timeout(INTERRUPT_TIMEOUT));
+                brief
+                    .set_ports(&survey, group, Some(Handover::Active))
+                    .await?;
             }
         }
         Ok(())

@@ -22,11 +22,14 @@ nsenter --net="/run/netns/$LAB-n1" busybox nc -l -p 2375 &
 eventually refuses "port of Docker's API*--ignore hosts" migrate plan
 kill $!
 
-# The end of the swarm drops no label that places a service, however its constraint is spelt.
+# Neither a return nor the end of the swarm drops a label, however a constraint spells it.
 eventually migrate move gone
-swarm node update --label-add dmz=true n1 >/dev/null
-refuses 'gone is placed by the label dmz*--ignore labels' migrate finish --yes
-swarm node update --label-rm dmz n1 >/dev/null
+swarm node update --label-add dmz=true --availability pause n1 >/dev/null
+swarm swarm update --autolock >/dev/null
+refuses 'gone is placed by the label dmz' migrate back gone
+refuses 'other values for dmz*no tasks only in the swarm*only the swarm has autolock' migrate finish --yes
+swarm swarm update --autolock=false >/dev/null
+swarm node update --label-rm dmz --availability active n1 >/dev/null
 
 # As in the swarm, an update follows a tag.
 docker tag web:1 former:1
@@ -162,6 +165,18 @@ refuses 'would run twice*not accepted' answer n
 prints '*--ignore twice*runs in netd*' answer y
 swarm service update -d --config-rm service-has-moved-to-netd --force worker >/dev/null
 prints '*worker has changed in the swarm*' migrate status
+
+# After an interrupted return, the ports are where updates go.
+start site -p mode=host,target=8080,published=8089 web:1
+eventually prints 1/1 swarm service ls -f name=site --format '{{.Replicas}}'
+eventually migrate move site
+"$PROGRAMS/netctl" --socket n1.sock migrate --drain 8s back site 2>/dev/null &
+eventually prints standby service site '{{index .Spec.Labels "netd.handover"}}'
+kill $!
+wait $! && fail 'an interrupted return has succeeded'
+prints active service site '{{index .Spec.Labels "netd.handover"}}'
+migrate back site --force >&2
+swarm service rm site >/dev/null
 
 # An update that reaches the swarm during the switch takes effect there.
 start page -p mode=host,target=8080,published=8090 web:1

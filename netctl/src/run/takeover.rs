@@ -92,16 +92,24 @@ async fn attended(
     }
     match timeout(INTERRUPT_TIMEOUT, Box::pin(migration.interrupt())).await {
         Ok(Ok(())) => {}
-        Ok(Err(fault)) => warn(&[format!("netd may keep the ports: {fault}")]),
-        Err(_) => warn(&["netd may keep the ports: a cluster does not answer".to_owned()]),
+        Ok(Err(fault)) => warn(&[format!("the ports may stay switched: {fault}")]),
+        Err(_) => warn(&["the ports may stay switched: a cluster does not answer".to_owned()]),
     }
     Err(Failure::Over(ADVICE.to_owned()))
 }
 
-/// Ctrl-C, or the signal with which a pipeline cancels its job.
+/// Ctrl-C, the signal with which a pipeline cancels its job, or the end of a terminal.
 async fn interruption() -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
+    let hangup = async {
+        // A handler would undo `nohup`.
+        let listener = io::stderr()
+            .is_terminal()
+            .then(|| signal(SignalKind::hangup()));
+        listener?.ok()?.recv().await
+    };
     tokio::select! {
+        Some(()) = hangup => Ok(()),
         pressed = tokio::signal::ctrl_c() => pressed,
         _ = terminate.recv() => Ok(()),
     }

@@ -293,7 +293,14 @@ fn note_tasks(
                 && member.replicas.is_some(),
         ));
     }
+    let runners = tasks
+        .iter()
+        .filter(|it| it.service == *name && it.state == "running");
+    let runners = BTreeSet::from_iter(runners.map(|it| it.node.clone()));
     if spec::is_global(&service.spec) {
+        if phase == Phase::Moved && !spec::is_job(&service.spec) {
+            member.running = member.running.max(runners.len());
+        }
         // Nodes may have left the swarm.
         let allowed = survey.nodes.iter().filter(|it| {
             it.status["State"] == "ready"
@@ -302,10 +309,6 @@ fn note_tasks(
         });
         member.running = member.running.min(allowed.count().max(1));
     }
-    let runners = tasks
-        .iter()
-        .filter(|it| it.service == *name && it.state == "running");
-    let runners = BTreeSet::from_iter(runners.map(|it| it.node.clone()));
     if phase == Phase::Moved && member.is_loose && !runners.is_empty() {
         member.nodes = places(survey, service, runners);
     }

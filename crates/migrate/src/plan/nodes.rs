@@ -57,14 +57,7 @@ impl Migration {
                 port(&own)
             ));
         }
-        let locks = |it: &Value| it["Spec"]["EncryptionConfig"]["AutoLockManagers"] == true;
-        if locks(&swarm) && !locks(&own) {
-            remarks.object(
-                &self.options,
-                "autolock",
-                "only the swarm has autolock: run `netctl cluster update --autolock`".to_owned(),
-            );
-        }
+        self.check_autolock(survey, &mut remarks).await?;
         let is_due = groups.iter().any(|it| it.phase == Phase::Swarm);
         for (path, flag) in SETTINGS.into_iter().filter(|_| is_due) {
             if swarm.pointer(path) != own.pointer(path) {
@@ -94,6 +87,24 @@ impl Migration {
             examine(machine, groups, &self.options, &mut remarks);
         }
         Ok(remarks)
+    }
+
+    pub(crate) async fn check_autolock(
+        &self,
+        survey: &Survey,
+        remarks: &mut Remarks,
+    ) -> Result<()> {
+        let own: Value = Call::get("/swarm").to(&self.netd).await?;
+        let swarm: Value = self.dockerd(survey.manager(), Call::get("/swarm")).await?;
+        let locks = |it: &Value| it["Spec"]["EncryptionConfig"]["AutoLockManagers"] == true;
+        if locks(&swarm) && !locks(&own) {
+            remarks.object(
+                &self.options,
+                "autolock",
+                "only the swarm has autolock: run `netctl cluster update --autolock`".to_owned(),
+            );
+        }
+        Ok(())
     }
 
     /// The host's backups of a group with data.
