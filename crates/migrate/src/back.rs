@@ -11,6 +11,7 @@ mod volumes;
 use std::collections::BTreeSet;
 
 use api::NodeApi as _;
+use model::steering::Handover;
 
 use crate::data::idle_copies;
 use crate::error::{Error, Result, obstacles, refuse};
@@ -113,11 +114,15 @@ impl Migration {
                     group.name()
                 ));
             }
-            if std::mem::take(&mut group.is_leaving)
-                && let Err(fault) = journal.enter(&self.netd, group, Phase::Moved).await
-            {
+            let opening = async {
+                if std::mem::take(&mut group.is_leaving) {
+                    journal.enter(&self.netd, group, Phase::Moved).await?;
+                }
+                self.label_ports(group, None).await
+            };
+            if let Err(fault) = opening.await {
                 (self.report)(format!(
-                    "netd refuses updates of {} until the next `move` or `back`: {fault}",
+                    "netd may refuse updates of {} until the next `move` or `back`: {fault}",
                     group.name()
                 ));
             }
@@ -137,6 +142,8 @@ impl Migration {
             name: copy.name.clone(),
             service,
         };
-        self.start_holders(survey, group, reserve).await
+        self.start_holders(survey, group, reserve).await?;
+        // Only ports in a handover outlast the removal of their service, so that last replies reach the clients.
+        self.set_ports(survey, group, Some(Handover::Active)).await
     }
 }

@@ -186,6 +186,7 @@ impl Migration {
         self.park_for_good(survey, group).await?;
         self.add_guards(group).await?;
         self.end_holds(survey, group).await?;
+        self.label_ports(group, None).await?;
         changed(group, survey)
             .map(|it| spec::lost_change(it))
             .for_each(self.report);

@@ -234,6 +234,17 @@ impl Migration {
         group: &Group,
         handover: Option<Handover>,
     ) -> Result<()> {
+        self.label_ports(group, handover).await?;
+        let wanted = handover.map(Handover::as_str);
+        self.await_ports(survey, group, |it| it.handover.as_deref() == wanted)
+            .await
+    }
+
+    pub(crate) async fn label_ports(
+        &self,
+        group: &Group,
+        handover: Option<Handover>,
+    ) -> Result<()> {
         let wanted = handover.map(Handover::as_str);
         for service in self.services(Side::Netd, group).await? {
             if !items(&service.spec["EndpointSpec"]["Ports"]).is_empty()
@@ -245,8 +256,7 @@ impl Migration {
                 .await?;
             }
         }
-        self.await_ports(survey, group, |it| it.handover.as_deref() == wanted)
-            .await
+        Ok(())
     }
 
     pub(crate) async fn await_ports(

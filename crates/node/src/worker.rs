@@ -401,13 +401,20 @@ impl Worker {
     }
 
     /// The assignment in which delayed tasks are still wanted: the data plane gives them new connections. A removed
-    /// service stays without its addresses and ports, so that its tasks keep their names and identity.
+    /// service stays without its addresses, so that its tasks keep their names and identity. Its ports are free for
+    /// other services at once, unless another program is taking them over: then its connections last as long as its tasks.
     fn with_delays(&self) -> Arc<Assignment> {
         let mut assignment = self.assignment.clone();
         for service in self.host.assigned.get().all::<Service>() {
             if self.assignment.get::<Service>(service.id).is_none() {
                 let mut removed = Service::clone(service);
-                removed.endpoint = control::Endpoint::default();
+                let mut others = self.assignment.all::<Service>();
+                removed.endpoint.vips.clear();
+                if service.spec.handover().is_none()
+                    || others.any(|it| it.spec.name == service.spec.name)
+                {
+                    removed.endpoint = control::Endpoint::default();
+                }
                 removed.spec.endpoint.mode = EndpointMode::Vip;
                 let (put, gone) = (vec![Object::Service(removed.into())], Vec::new());
                 Arc::make_mut(&mut assignment).apply(Difference { put, gone });

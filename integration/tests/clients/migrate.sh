@@ -565,16 +565,22 @@ refuses 'writer may still write on n2' migrate back writer --force
 daemon start n2
 eventually migrate back writer
 
-# The fault of a node without a part in it does not keep a returning service down.
-start alone --constraint node.hostname==n1 --stop-signal TERM --stop-grace-period 3s --mount src=alone,dst=/data web:1 sleep 999
+# The fault of a node without a part in it does not keep a returning service down. Its clients get its last words.
+start alone --constraint node.hostname==n1 --stop-signal TERM --publish published=8095,target=80,mode=host --mount src=alone,dst=/data web:1 \
+    sh -c 'mkfifo /out; busybox nc -l -p 80 </out & exec 3>/out; echo hello >&3; trap "sleep 2; echo bye >&3; sleep 1; exit" TERM; sleep 999 & wait'
 eventually in_swarm n1 alone touch /data/file
 eventually migrate move alone
+outside timeout "$PATIENCE" bash -c "head -n 2 </dev/tcp/$NODE/8095" >words &
+listener=$!
+eventually prints '*ESTABLISHED*' inside alone busybox netstat -tn
 "$PROGRAMS/netctl" --socket n1.sock migrate back alone 2>leaving &
 eventually grep -q 'removing the services' leaving
 daemon kill n2
 eventually in_swarm n1 alone ls /data/file
 daemon start n2
 wait $!
+wait $listener
+prints 'hello bye' xargs <words
 
 # Nor does the loss of one that has only another service of its stack, with or without data.
 stack=(--label com.docker.stack.namespace=duo --stop-signal TERM --stop-grace-period 3s)
