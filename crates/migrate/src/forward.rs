@@ -30,8 +30,6 @@ use crate::switch::Side;
 
 /// Time for the swarm's tasks of an unfinished return, before a move does without them.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time for the nodes to give the ports back after an interruption.
-const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Migration {
     /// Moves these stacks, or all if there is none, and continues an interrupted move.
@@ -95,62 +93,6 @@ impl Migration {
             self.move_waiting(&mut journal, stacks).await
         })
         .await
-    }
-
-    /// Gives the ports of an interrupted switch back to the cluster that accepts updates: those must reach the clients.
-    ///
-    /// # Errors
-    /// When a cluster does not answer.
-    pub async fn interrupt(&self) -> Result<()> {
-        let journal = Journal::read(&self.netd).await?;
-        let is_switching = |it: &&Group| it.phase == Phase::Switching && !it.stops_first;
-        for group in journal
-            .groups
-            .iter()
-            .filter(is_switching)
-            .filter(|_| self.has_held())
-        {
-            let survey = self.survey().await?;
-            let swarm = Side::Swarm(survey.manager());
-            let serves = async || {
-                let all = self.services(swarm, group).await?;
-                let is_stopped = all.iter().any(|it| {
-                    spec::is_parked(&it.spec)
-                        || spec::replicas(&it.spec) == Some(0)
-                            && group.services[it.name()].running > 0
-                });
-                Ok::<_, Error>(!is_stopped && self.lacking_tasks(swarm, group).await?.is_empty())
-            };
-            if serves().await? {
-                let brief = self.with_timeout(INTERRUPT_TIMEOUT);
-                let given = brief
-                    .set_ports(&survey, group, Some(Handover::Standby))
-                    .await;
-                // The request that parks them may have been on its way.
-                if !serves().await? {
-                    self.set_ports(&survey, group, Some(Handover::Active))
-                        .await?;
-                }
-                given?;
-            }
-        }
-        // Until a return closes a group, its updates go to netd.
-        let is_open =
-            |it: &&Group| it.phase == Phase::Resuming && !it.stops_first && !it.is_leaving;
-        for group in journal
-            .groups
-            .iter()
-            .filter(is_open)
-            .filter(|_| self.has_held())
-        {
-            if self.lacking_tasks(Side::Netd, group).await?.is_empty() {
-                let (survey, brief) = (self.survey().await?, self.with_timeout(INTERRUPT_TIMEOUT));
-                brief
-                    .set_ports(&survey, group, Some(Handover::Active))
-                    .await?;
-            }
-        }
-        Ok(())
     }
 
     async fn park_again(&self, survey: &Survey, group: &Group) -> Result<()> {

@@ -23,6 +23,7 @@ mod forget;
 mod forward;
 mod guards;
 mod holders;
+mod interrupt;
 mod journal;
 mod listeners;
 mod lock;

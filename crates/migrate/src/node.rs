@@ -8,6 +8,7 @@ mod raft;
 mod routing;
 mod scripts;
 mod settings;
+mod watch;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -30,11 +31,11 @@ use crate::step::{Request, Step};
 /// Held while files move: the step of a killed client may still run when the next client repeats it.
 static MOVING: Mutex<()> = Mutex::const_new(());
 
-/// Executes a step on the node of `netd`.
+/// Executes a step on the node of `netd`. The `client` leads to the same daemon.
 ///
 /// # Errors
 /// When the step is unknown, or fails.
-pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
+pub async fn serve(netd: &dyn NodeApi, client: Client, request: Value) -> Result<Value> {
     let Request { socket, step } = serde_json::from_value(request)?;
     let node = Daemons {
         netd,
@@ -122,6 +123,7 @@ pub async fn serve(netd: &dyn NodeApi, request: Value) -> Result<Value> {
         Step::Reveal(name) => json!(node.rename_unused(&name, files::reveal).await?),
         Step::Outdate(name) => json!(node.rename_unused(&name, files::outdate).await?),
         Step::Seal(name) => json!(node.seal(&name).await?),
+        Step::Watch(socket) => json!(watch::start(client, socket)?),
         Step::SaveSwarm => {
             let (swarm, archive) = (
                 node.directory("swarm").await?,

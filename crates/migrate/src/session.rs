@@ -162,34 +162,16 @@ impl Migration {
 
     /// Does `work` while no other command changes anything.
     pub(crate) async fn alone<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let take = HoldRequest::Take {
-            holder: "netctl migrate".to_owned(),
-            force: self.options.force,
-            force_data: false,
-        };
         let (start, mut has_waited) = (Instant::now(), false);
-        let id = loop {
-            let answer = match self.netd.hold_stack(HOLD, &take).await.map_err(Error::from) {
-                // Two first commands create the record of the hold at once.
-                Err(error) if error.status() == Some(409) => StackHold::Refused(error.to_string()),
-                answer => answer?,
-            };
-            match answer {
-                StackHold::Held(id) => break id,
-                StackHold::None => {
-                    return Err(Error::blocked("all nodes need this release of netd"));
-                }
-                StackHold::Refused(reason) if start.elapsed() > self.options.timeout => {
-                    return Err(Error::Timeout(reason));
-                }
-                StackHold::Refused(_) if has_waited => sleep(POLL_INTERVAL).await,
-                StackHold::Refused(_) => {
-                    has_waited = true;
-                    (self.report)("waiting for another `netctl migrate`; after a killed one that takes 20 s, or use --force".to_owned());
-                }
+        while let Some(reason) = self.try_hold().await? {
+            if start.elapsed() > self.options.timeout {
+                return Err(Error::Timeout(reason));
             }
-        };
-        self.hold.send_replace(Some(id.clone()));
+            if !std::mem::replace(&mut has_waited, true) {
+                (self.report)("waiting for another `netctl migrate`; after a killed one that takes 20 s, or use --force".to_owned());
+            }
+            sleep(POLL_INTERVAL).await;
+        }
         let renewing = async {
             while self.check_hold().await.is_ok() {
                 sleep(RENEWAL).await;
@@ -197,9 +179,36 @@ impl Migration {
             Err(Error::Displaced)
         };
         let result = tokio::select! { result = Box::pin(work) => result, lost = renewing => lost };
-        // It runs out by itself.
-        let _ = self.netd.hold_stack(HOLD, &HoldRequest::Release(id)).await;
+        self.release_hold().await;
         result
+    }
+
+    /// Takes the hold, or returns the reason for which it is refused.
+    pub(crate) async fn try_hold(&self) -> Result<Option<String>> {
+        let take = HoldRequest::Take {
+            holder: "netctl migrate".to_owned(),
+            force: self.options.force,
+            force_data: false,
+        };
+        match self.netd.hold_stack(HOLD, &take).await.map_err(Error::from) {
+            Ok(StackHold::Held(id)) => {
+                self.hold.send_replace(Some(id));
+                Ok(None)
+            }
+            Ok(StackHold::Refused(reason)) => Ok(Some(reason)),
+            Ok(StackHold::None) => Err(Error::blocked("all nodes need this release of netd")),
+            // Two first commands create the record of the hold at once.
+            Err(error) if error.status() == Some(409) => Ok(Some(error.to_string())),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(crate) async fn release_hold(&self) {
+        let id = self.hold.borrow().clone();
+        if let Some(id) = id {
+            // It runs out by itself.
+            let _ = self.netd.hold_stack(HOLD, &HoldRequest::Release(id)).await;
+        }
     }
 }
 

@@ -144,6 +144,7 @@ impl Migration {
             Side::Netd => Handover::Active,
             Side::Swarm(_) => Handover::Standby,
         };
+        self.start_watch(survey).await?;
         let switching = async {
             self.set_ports(survey, group, Some(handover)).await?;
             self.drain(group).await

@@ -474,10 +474,13 @@ prints '*undoing the move*the swarm runs these services again*' cat progress
 rm progress
 
 # An interrupted move takes no change that it would lose, and a removed service has not moved.
-"$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m move loose --ignore places 2>progress &
-eventually prints active service loose '{{index .Spec.Labels "netd.handover"}}'
-kill -INT $!
-wait $! && fail 'an interrupted move has succeeded'
+for signal in KILL INT; do
+    "$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m move loose --ignore places 2>progress &
+    eventually prints active service loose '{{index .Spec.Labels "netd.handover"}}'
+    kill -$signal $!
+    wait $! && fail 'an interrupted move has succeeded'
+    [[ $signal == INT ]] || eventually prints standby service loose '{{index .Spec.Labels "netd.handover"}}'
+done
 prints '*interrupted*repeat this command*' cat progress
 prints standby service loose '{{index .Spec.Labels "netd.handover"}}'
 swarm service scale -d loose=0 >/dev/null

@@ -10,12 +10,12 @@ use crate::refusal::Refusal;
 
 pub(crate) async fn step(agent: &ThisNode, name: &str, step: &Value) -> Result<Value, Refusal> {
     let own = agent.membership.as_ref().and_then(|it| it.status());
-    if own.is_some_and(|it| it.node.to_string() == name) {
-        let (node, step) = (agent.clone(), step.clone());
+    if let Some(own) = own.filter(|it| it.node.to_string() == name) {
+        let (node, client, step) = (agent.clone(), client(agent, own.node), step.clone());
         // A step that has begun ends without its client.
         let serving = agent
             .runtime
-            .spawn(async move { migrate::serve(&node, step).await });
+            .spawn(async move { migrate::serve(&node, client, step).await });
         return serving.await.map_err(failed)?.map_err(failed);
     }
     let state = agent.manager()?.latest().await?;

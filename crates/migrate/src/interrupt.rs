@@ -1,0 +1,107 @@
+//! Gives the ports of an interrupted switch back to the cluster that accepts updates: those must reach the clients.
+//!
+//! netctl does that at a signal. For a command that is killed or loses its connection, a manager waits for the end of its hold.
+
+use std::time::Duration;
+
+use api::cluster::Role;
+use model::steering::Handover;
+
+use crate::error::Result;
+use crate::journal::{Group, Journal, Phase};
+use crate::session::{Migration, unless_aside};
+use crate::spec;
+use crate::step::Step;
+use crate::survey::Survey;
+use crate::switch::Side;
+
+/// Time for the nodes to give the ports back.
+const TIMEOUT: Duration = Duration::from_secs(3);
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+
+impl Group {
+    fn is_switching_forth(&self) -> bool {
+        self.phase == Phase::Switching && !self.stops_first
+    }
+
+    /// Until a return closes a group, its updates go to netd.
+    fn is_switching_back(&self) -> bool {
+        self.phase == Phase::Resuming && !self.stops_first && !self.is_leaving
+    }
+}
+
+impl Migration {
+    /// Gives the ports back, if this command has got as far as the hold.
+    ///
+    /// # Errors
+    /// When a cluster does not answer.
+    pub async fn interrupt(&self) -> Result<()> {
+        if !self.has_held() {
+            return Ok(());
+        }
+        for group in &Journal::read(&self.netd).await?.groups {
+            if group.is_switching_forth() {
+                self.leave_ports(&self.survey().await?, group).await?;
+            } else if group.is_switching_back()
+                && self.lacking_tasks(Side::Netd, group).await?.is_empty()
+            {
+                let (survey, brief) = (self.survey().await?, self.with_timeout(TIMEOUT));
+                brief
+                    .set_ports(&survey, group, Some(Handover::Active))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn leave_ports(&self, survey: &Survey, group: &Group) -> Result<()> {
+        let swarm = Side::Swarm(survey.manager());
+        let serves = async || -> Result<bool> {
+            let all = self.services(swarm, group).await?;
+            let is_stopped = all.iter().any(|it| {
+                spec::is_parked(&it.spec)
+                    || spec::replicas(&it.spec) == Some(0) && group.services[it.name()].running > 0
+            });
+            Ok(!is_stopped && self.lacking_tasks(swarm, group).await?.is_empty())
+        };
+        if !serves().await? {
+            return Ok(());
+        }
+        let brief = self.with_timeout(TIMEOUT);
+        let given = brief
+            .set_ports(survey, group, Some(Handover::Standby))
+            .await;
+        // The request that parks them may have been on its way.
+        if !serves().await? {
+            self.set_ports(survey, group, Some(Handover::Active))
+                .await?;
+        }
+        given
+    }
+
+    /// Has a manager [`watch`](Self::watch) this command. A switch does not depend on that.
+    pub(crate) async fn start_watch(&self, survey: &Survey) -> Result<()> {
+        let mut all = survey.reachable().map(|it| &it.node);
+        let Some(manager) = all.find(|it| it.role == Role::Manager) else {
+            return Ok(());
+        };
+        let starting = self.on(manager, Step::Watch(self.options.socket.clone()));
+        unless_aside(false, starting).await
+    }
+
+    /// Waits for the end of another command's switch, and gives the ports back if that command ends first.
+    pub(crate) async fn watch(self) -> Result<()> {
+        let watcher = self.with_timeout(Duration::MAX).urgent();
+        let pending = async || {
+            tokio::time::sleep(WATCH_INTERVAL).await;
+            let groups = Journal::read(&self.netd).await?.groups;
+            let is_switching = |it: &Group| it.is_switching_forth() || it.is_switching_back();
+            let is_over = !groups.iter().any(is_switching) || self.try_hold().await?.is_none();
+            Ok(Vec::from_iter((!is_over).then(|| "a switch".to_owned())))
+        };
+        watcher.quiet().until(pending).await?;
+        let given = self.interrupt().await;
+        self.release_hold().await;
+        given
+    }
+}
