@@ -352,16 +352,7 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
             (!has_digest).then_some("true"),
         );
     }
-    // Unless it is stated, netd takes a `VOLUME` inside another volume for a part of that one.
-    for path in member
-        .volumes
-        .iter()
-        .filter_map(|it| it.unnamed_at.as_ref())
-    {
-        if !mounts(&spec).any(|it| is_at(it, path)) {
-            set_mount(&mut spec, json!({"Type": "volume", "Target": path}));
-        }
-    }
+    state_unnamed_volumes(&mut spec, member);
     // With the numbers that the swarm has chosen.
     if !items(&service.endpoint["Ports"]).is_empty() {
         spec["EndpointSpec"]["Ports"] = service.endpoint["Ports"].clone();
@@ -381,6 +372,20 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
         set_label(&mut spec, "netd.schedule", Some("manual"));
     }
     spec
+}
+
+/// Unless it is stated, netd takes a `VOLUME` inside another volume for a part of that one.
+fn state_unnamed_volumes(spec: &mut Value, member: &Member) {
+    let mut added = Vec::new();
+    let volumes = member.volumes.iter();
+    for path in volumes.filter_map(|it| it.unnamed_at.as_deref()) {
+        if !mounts(spec).any(|it| is_at(it, path)) {
+            set_mount(spec, json!({"Type": "volume", "Target": path}));
+            added.push(path);
+        }
+    }
+    let label = (!added.is_empty()).then(|| added.join(","));
+    set_label(spec, model::spec::ADDED_MOUNTS_LABEL, label.as_deref());
 }
 
 /// Whether a node of the swarm meets the stated constraints, other than those on addresses.

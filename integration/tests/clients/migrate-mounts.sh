@@ -77,6 +77,21 @@ netctl service update --mount-rm /data/inner nested >&2
 [[ $(running nested '{{.ID}}') != "$task" ]] || fail 'the task has not been replaced'
 prints new inside nested cat /data/inner/file
 
+# The mount that a move states is no reason for a deploy to replace a task.
+echo '{version: "3.9", services: {db: {image: "nested:1", stop_signal: SIGKILL, deploy: {endpoint_mode: dnsrr}}}}' >kept.yml
+swarm stack deploy --resolve-image never -c kept.yml kept >&2
+eventually in_swarm kept_db touch /data/inner/file
+eventually migrate move kept --ignore unnamed
+before=$(service kept_db '{{json .Spec.TaskTemplate.ContainerSpec.Mounts}}')
+docker stack deploy --resolve-image never -c kept.yml kept >&2
+[[ $before == */data/inner* && $(service kept_db '{{json .Spec.TaskTemplate.ContainerSpec.Mounts}}') == "$before" ]] || fail 'the mounts have changed'
+sed -i 's/stop_signal/environment: [A=1], &/' kept.yml
+task=$(running kept_db '{{.ID}}')
+docker stack deploy --resolve-image never -c kept.yml kept >&2
+eventually prints "!($task|)" running kept_db '{{.ID}}'
+inside kept_db ls /data/inner/file >&2
+for side in docker swarm; do $side service rm kept_db >/dev/null; done
+
 # Replicas do not come to share an unnamed volume by a return.
 netctl service scale nested=2 >&2
 refuses 'replicas of nested would share the files' migrate back nested --ignore nested,unnamed,replicas

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use model::spec::{Capabilities, FOLLOWS_TAG_LABEL, STEP_LABEL, ServiceSpec, clean_path};
+use model::spec::{
+    ADDED_MOUNTS_LABEL, Capabilities, FOLLOWS_TAG_LABEL, STEP_LABEL, ServiceSpec, clean_path,
+};
 use model::steering::Handover;
 use serde_json::{Value, json};
 
@@ -40,6 +42,7 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
         MOVED,
         STEP_LABEL,
         FOLLOWS_TAG_LABEL,
+        ADDED_MOUNTS_LABEL,
         ServiceSpec::ADDED_CONSTRAINTS,
         ServiceSpec::DATA_DIRS,
         ServiceSpec::DEPENDS_ON,

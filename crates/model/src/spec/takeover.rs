@@ -18,6 +18,8 @@ pub const RETURNING_LABEL: &str = "netd.migrate.returning";
 pub const STEP_LABEL: &str = "moved-from-swarm.step";
 /// The label of a service whose image has had no digest in the swarm. As there, an update that replaces its tasks follows the tag.
 pub const FOLLOWS_TAG_LABEL: &str = "moved-from-swarm.follows-tag";
+/// The label with the volumes of an image that a move has stated as mounts, by their paths, separated by commas.
+pub const ADDED_MOUNTS_LABEL: &str = "moved-from-swarm.mounts";
 /// The label of a service of a takeover: `false` from its creation, and `true` once its move has ended.
 pub const MOVED_LABEL: &str = "moved-from-swarm";
 

@@ -1,13 +1,14 @@
 //! The settings that files cannot state, and that pass from one release to the next: the restrictions of a port, which
 //! follow it to another service, and the node of a directory.
 
-use model::spec::{Mode, PublishSpec, ServiceSpec, Source};
+use model::spec::{ADDED_MOUNTS_LABEL, Mode, PublishSpec, ServiceSpec, Source};
 
 use super::records::{history_of, note_removal, removed_namesake};
 use super::{HOLDS_SINCE, stack_members};
 use crate::command::access::{Access, has_same_number, has_same_target};
 use crate::draft::Draft;
 use crate::object::{Service, StackHistory, stack_of};
+use crate::replacement::restarts_process;
 use crate::state::State;
 use crate::volumes::claim::{mounts, written_paths};
 
@@ -46,6 +47,7 @@ pub fn inherit_ports(state: &State, spec: &mut ServiceSpec) -> Vec<String> {
     if let Some(now) = state.named::<Service>(spec.name.as_str()) {
         pin_ports(spec, now);
         kept = keep_added_constraints(spec, &now.spec);
+        keep_added_mounts(spec, &now.spec);
     } else if let Some(old) = moved_predecessor(state, spec).filter(|_| !spec.is_step_of_move()) {
         kept = keep_added_constraints(spec, old);
     }
@@ -317,6 +319,24 @@ fn keep_added_constraints(spec: &mut ServiceSpec, now: &ServiceSpec) -> Option<S
     all.extend(added);
     spec.labels.insert(name.to_owned(), label.clone());
     warning
+}
+
+/// Keeps the mounts of a takeover until tasks are replaced for another reason. Their volumes pass on without them.
+fn keep_added_mounts(spec: &mut ServiceSpec, now: &ServiceSpec) {
+    let label = now.labels.get(ADDED_MOUNTS_LABEL);
+    let Some(label) = label.filter(|_| !spec.labels.contains_key(ADDED_MOUNTS_LABEL)) else {
+        return;
+    };
+    let mut task = spec.task.clone();
+    let added = mounts(&now.task).filter(|own| label.split(',').any(|it| it == own.target));
+    if let Some(container) = &mut task.process.container {
+        container.mounts.extend(added.cloned());
+    }
+    if !restarts_process(&now.task, &task) {
+        spec.task = task;
+        spec.labels
+            .insert(ADDED_MOUNTS_LABEL.to_owned(), label.clone());
+    }
 }
 
 /// Keeps a service on the node of its directories when the files name those by their absolute paths, as `stack config` does.
