@@ -84,6 +84,7 @@ eventually in_swarm kept_db touch /data/inner/file
 eventually migrate move kept --ignore unnamed
 before=$(service kept_db '{{json .Spec.TaskTemplate.ContainerSpec.Mounts}}')
 docker stack deploy --resolve-image never -c kept.yml kept >&2
+netctl stack deploy -c kept.yml kept >&2
 [[ $before == */data/inner* && $(service kept_db '{{json .Spec.TaskTemplate.ContainerSpec.Mounts}}') == "$before" ]] || fail 'the mounts have changed'
 sed -i 's/stop_signal/environment: [A=1], &/' kept.yml
 task=$(running kept_db '{{.ID}}')

@@ -328,12 +328,22 @@ fn keep_added_mounts(spec: &mut ServiceSpec, now: &ServiceSpec) {
         return;
     };
     let mut task = spec.task.clone();
+    let (Some(container), Some(present)) =
+        (&mut task.process.container, &now.task.process.container)
+    else {
+        return;
+    };
     let added = mounts(&now.task).filter(|own| label.split(',').any(|it| it == own.target));
-    if let Some(container) = &mut task.process.container {
-        container.mounts.extend(added.cloned());
+    container.mounts.extend(added.cloned());
+    let all = container.mounts.clone();
+    // Files state an image without the digest that the service keeps.
+    let rest = present.image.strip_prefix(&container.image);
+    if rest.is_some_and(|it| it.trim_start_matches(":latest").starts_with('@')) {
+        container.image.clone_from(&present.image);
     }
-    if !restarts_process(&now.task, &task) {
-        spec.task = task;
+    let is_same = !restarts_process(&now.task, &task);
+    if let Some(container) = spec.task.process.container.as_mut().filter(|_| is_same) {
+        container.mounts = all;
         spec.labels
             .insert(ADDED_MOUNTS_LABEL.to_owned(), label.clone());
     }
