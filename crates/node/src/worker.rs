@@ -414,6 +414,9 @@ impl Worker {
                     || others.any(|it| it.spec.name == service.spec.name)
                 {
                     removed.endpoint = control::Endpoint::default();
+                } else {
+                    // It must supersede the description with addresses, which other nodes may still announce.
+                    removed.meta.version += 1;
                 }
                 removed.spec.endpoint.mode = EndpointMode::Vip;
                 let (put, gone) = (vec![Object::Service(removed.into())], Vec::new());

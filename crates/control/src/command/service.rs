@@ -12,6 +12,7 @@ use std::mem::{discriminant, replace};
 
 use model::spec::policy::Policy;
 use model::spec::{DataFile, FailureAction, ServiceSpec};
+use model::steering::Handover;
 use model::{Id, Port, Protocol, PublishMode};
 
 use super::access::copy_restrictions;
@@ -108,6 +109,10 @@ pub fn update_service(
                 .for_each(|it| it.mode = spec.mode);
             service.spec = spec;
         });
+        return Ok(());
+    }
+    if rollback == Rollback::None && only_hands_over(&before.spec, &spec) {
+        draft.change(id, |service: &mut Service| service.spec = spec);
         return Ok(());
     }
     super::stack::note_ports(draft, &before.spec, Some(&spec));
@@ -216,6 +221,19 @@ fn leaves_update_alone(before: &Service, spec: &ServiceSpec) -> bool {
         && *spec == scaled
         && (before.unnamed_volumes.is_empty()
             || unnamed::passes_on(spec) == unnamed::passes_on(&before.spec))
+}
+
+/// Whether a spec only switches the ports. That is no release: it neither resumes an update nor changes what a rollback restores.
+fn only_hands_over(before: &ServiceSpec, spec: &ServiceSpec) -> bool {
+    let rest = |spec: &ServiceSpec| {
+        let mut rest = ServiceSpec {
+            docker: before.docker.clone(),
+            ..spec.clone()
+        };
+        rest.labels.remove(Handover::LABEL);
+        rest
+    };
+    before.handover() != spec.handover() && rest(before) == rest(spec)
 }
 
 /// Whether a spec changes only the restrictions of a service whose update is paused, or may still be rolled back automatically. That must not

@@ -334,6 +334,7 @@ fn keep_added_mounts(spec: &mut ServiceSpec, now: &ServiceSpec) {
         return;
     };
     let added = mounts(&now.task).filter(|own| label.split(',').any(|it| it == own.target));
+    let added = added.filter(|it| matches!(it.source, Source::Volume { name: None, .. }));
     container.mounts.extend(added.cloned());
     let all = container.mounts.clone();
     // Files state an image without the digest that the service keeps.

@@ -86,6 +86,25 @@ fn the_constraint_of_a_takeover_outlives_a_removal_of_its_stack() {
 }
 
 #[test]
+fn a_switch_of_ports_leaves_the_target_of_a_rollback() {
+    let (mut world, first) = (newest(), spec("web"));
+    let id = world
+        .ask(|it| crate::command::create_service(it, first.clone()))
+        .unwrap();
+    let mut next = first.clone();
+    for (label, value) in [("release", "2"), ("netd.handover", "active")] {
+        next.labels.insert(label.to_owned(), value.to_owned());
+        let version = world.state.get::<Service>(id).unwrap().meta.version;
+        world
+            .ask(|it| update_service(it, id, version, next.clone(), Rollback::None))
+            .unwrap();
+    }
+    let service = world.state.get::<Service>(id).unwrap();
+    assert_eq!(service.spec, next);
+    assert_eq!(service.previous.as_deref(), Some(&first));
+}
+
+#[test]
 fn a_refused_rename_undoes_its_prune_whatever_the_new_program_is() {
     let (mut world, mut front) = (confined("none"), spec("front"));
     front.docker = "{}".into();
