@@ -1,10 +1,11 @@
 //! Gives the ports of an interrupted switch back to the cluster that accepts updates: those must reach the clients.
 //!
-//! netctl does that at a signal. For a command that is killed or loses its connection, a manager waits for the end of its hold.
+//! netctl does that at a signal. For a command that is killed or loses its connection, the managers wait for the end of its hold.
 
 use std::time::Duration;
 
 use api::cluster::Role;
+use futures_util::future::try_join_all;
 use model::steering::Handover;
 
 use crate::error::Result;
@@ -20,13 +21,10 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Group {
-    fn is_switching_forth(&self) -> bool {
-        self.phase == Phase::Switching && !self.stops_first
-    }
-
-    /// Until a return closes a group, its updates go to netd.
-    fn is_switching_back(&self) -> bool {
-        self.phase == Phase::Resuming && !self.stops_first && !self.is_leaving
+    /// Whether both clusters may run it. A return closes it for updates before netd's tasks end.
+    fn is_switching(&self) -> bool {
+        !self.stops_first
+            && (self.phase == Phase::Switching || self.phase == Phase::Resuming && !self.is_leaving)
     }
 }
 
@@ -39,12 +37,13 @@ impl Migration {
         if !self.has_held() {
             return Ok(());
         }
-        for group in &Journal::read(&self.netd).await?.groups {
-            if group.is_switching_forth() {
+        let groups = Journal::read(&self.netd).await?.groups;
+        for group in groups.iter().filter(|it| it.is_switching()) {
+            // The phase does not tell: the undo of a move resumes, and a move that ends a return switches.
+            let own = self.services(Side::Netd, group).await?;
+            if own.iter().all(|it| spec::is_moving(&it.spec)) {
                 self.leave_ports(&self.survey().await?, group).await?;
-            } else if group.is_switching_back()
-                && self.lacking_tasks(Side::Netd, group).await?.is_empty()
-            {
+            } else if self.lacking_tasks(Side::Netd, group).await?.is_empty() {
                 let (survey, brief) = (self.survey().await?, self.with_timeout(TIMEOUT));
                 brief
                     .set_ports(&survey, group, Some(Handover::Active))
@@ -73,20 +72,24 @@ impl Migration {
             .await;
         // The request that parks them may have been on its way.
         if !serves().await? {
-            self.set_ports(survey, group, Some(Handover::Active))
+            brief
+                .set_ports(survey, group, Some(Handover::Active))
                 .await?;
         }
         given
     }
 
-    /// Has a manager [`watch`](Self::watch) this command. A switch does not depend on that.
+    /// Has all managers [`watch`](Self::watch) this command: one may end with it. A switch does not depend on them.
     pub(crate) async fn start_watch(&self, survey: &Survey) -> Result<()> {
-        let mut all = survey.reachable().map(|it| &it.node);
-        let Some(manager) = all.find(|it| it.role == Role::Manager) else {
-            return Ok(());
-        };
-        let starting = self.on(manager, Step::Watch(self.options.socket.clone()));
-        unless_aside(false, starting).await
+        let all = survey.reachable().map(|it| &it.node);
+        let starts = all.filter(|it| it.role == Role::Manager).map(|manager| {
+            let step = Step::Watch {
+                socket: self.options.socket.clone(),
+                ignore: self.options.ignore.clone(),
+            };
+            unless_aside::<()>(false, self.on(manager, step))
+        });
+        try_join_all(starts).await.map(drop)
     }
 
     /// Waits for the end of another command's switch, and gives the ports back if that command ends first.
@@ -95,8 +98,8 @@ impl Migration {
         let pending = async || {
             tokio::time::sleep(WATCH_INTERVAL).await;
             let groups = Journal::read(&self.netd).await?.groups;
-            let is_switching = |it: &Group| it.is_switching_forth() || it.is_switching_back();
-            let is_over = !groups.iter().any(is_switching) || self.try_hold().await?.is_none();
+            let is_over =
+                !groups.iter().any(Group::is_switching) || self.try_hold().await?.is_none();
             Ok(Vec::from_iter((!is_over).then(|| "a switch".to_owned())))
         };
         watcher.quiet().until(pending).await?;

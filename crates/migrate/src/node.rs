@@ -123,7 +123,7 @@ pub async fn serve(netd: &dyn NodeApi, client: Client, request: Value) -> Result
         Step::Reveal(name) => json!(node.rename_unused(&name, files::reveal).await?),
         Step::Outdate(name) => json!(node.rename_unused(&name, files::outdate).await?),
         Step::Seal(name) => json!(node.seal(&name).await?),
-        Step::Watch(socket) => json!(watch::start(client, socket)?),
+        Step::Watch { socket, ignore } => json!(watch::start(client, socket, ignore)?),
         Step::SaveSwarm => {
             let (swarm, archive) = (
                 node.directory("swarm").await?,

@@ -374,6 +374,11 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
     spec
 }
 
+/// Whether netd has a service as a step of a move, and refuses updates of it.
+pub(crate) fn is_moving(spec: &Value) -> bool {
+    spec["Labels"][MOVED] == "false"
+}
+
 /// Unless it is stated, netd takes a `VOLUME` inside another volume for a part of that one.
 fn state_unnamed_volumes(spec: &mut Value, member: &Member) {
     let mut added = Vec::new();

@@ -101,8 +101,8 @@ pub(crate) enum Step {
     Outdate(String),
     /// Replaces the directory of a guard by a file, so that writes to the old path fail. Returns the new place of its files, if it has any.
     Seal(String),
-    /// Has a manager give the ports back if the command ends during its switch. It has the command's path of dockerd's sockets.
-    Watch(String),
+    /// Has a manager give the ports back if the command ends during its switch. It has the command's options.
+    Watch { socket: String, ignore: Vec<String> },
     /// Saves a manager's directory of the swarm; returns the path of the archive.
     SaveSwarm,
     /// Ends dockerd for good, and restarts netd; returns the reason if it stays.

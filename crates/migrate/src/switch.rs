@@ -99,7 +99,7 @@ impl Migration {
             edit(&mut service.spec);
             if matches!(side, Side::Netd) {
                 let step = service.version["Index"].to_string();
-                let is_moving = service.spec["Labels"][spec::MOVED] == "false";
+                let is_moving = spec::is_moving(&service.spec);
                 spec::set_label(&mut service.spec, STEP_LABEL, is_moving.then_some(&*step));
             }
             match self

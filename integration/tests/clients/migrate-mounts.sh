@@ -191,6 +191,11 @@ eventually prints standby service site '{{index .Spec.Labels "netd.handover"}}'
 kill $!
 wait $! && fail 'an interrupted return has succeeded'
 prints active service site '{{index .Spec.Labels "netd.handover"}}'
+"$PROGRAMS/netctl" --socket n1.sock migrate --drain 10m move site 2>staying &
+eventually grep -q 'switching the ports' staying
+kill $!
+wait $! && fail 'an interrupted move has succeeded'
+prints active service site '{{index .Spec.Labels "netd.handover"}}'
 migrate back site --force >&2
 swarm service rm site >/dev/null
 

@@ -44,7 +44,7 @@ impl Migration {
     pub(super) fn check_logins(&self, survey: &Survey, group: &Group, remarks: &mut Remarks) {
         for (name, _) in group.services.iter().filter(|it| it.1.has_login) {
             let previous = survey.own(name).map(|it| &it.previous_spec);
-            if previous.is_some_and(|it| it.is_object() && it["Labels"][spec::MOVED] != "false") {
+            if previous.is_some_and(|it| it.is_object() && !spec::is_moving(it)) {
                 remarks.object(&self.options, "logins", format!("{name} has been updated in netd, and the swarm has its registry login from before the move: if that has changed, use `--with-registry-auth` at its next deploy there"));
             }
         }

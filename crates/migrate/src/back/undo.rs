@@ -421,7 +421,7 @@ fn check_losses(group: &Group, survey: &Survey) -> Result<()> {
     let foreign = survey.own.iter().filter(|it| {
         group.phase == Phase::Starting
             && group.services.contains_key(it.name())
-            && it.spec["Labels"][spec::MOVED] != "false"
+            && !spec::is_moving(&it.spec)
     });
     refuse(
         foreign

@@ -7,9 +7,10 @@ use crate::error::{Error, Result};
 use crate::session::{Migration, Options};
 
 /// The futures of a command are not `Send`, so they get a runtime of their own.
-pub(super) fn start(netd: Client, socket: String) -> Result<()> {
+pub(super) fn start(netd: Client, socket: String, ignore: Vec<String>) -> Result<()> {
     let options = Options {
         socket,
+        ignore,
         ..Options::default()
     };
     let watching = move || {
