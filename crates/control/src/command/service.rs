@@ -112,7 +112,16 @@ pub fn update_service(
         return Ok(());
     }
     if rollback == Rollback::None && only_hands_over(&before.spec, &spec) {
-        draft.change(id, |service: &mut Service| service.spec = spec);
+        draft.change(id, |service: &mut Service| {
+            // A rollback must not switch them back.
+            if let Some(previous) = &mut service.previous {
+                previous.labels.remove(Handover::LABEL);
+                let label = spec.labels.get_key_value(Handover::LABEL);
+                let label = label.map(|(name, value)| (name.clone(), value.clone()));
+                previous.labels.extend(label);
+            }
+            service.spec = spec;
+        });
         return Ok(());
     }
     super::stack::note_ports(draft, &before.spec, Some(&spec));

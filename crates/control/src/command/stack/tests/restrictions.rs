@@ -86,22 +86,31 @@ fn the_constraint_of_a_takeover_outlives_a_removal_of_its_stack() {
 }
 
 #[test]
-fn a_switch_of_ports_leaves_the_target_of_a_rollback() {
-    let (mut world, first) = (newest(), spec("web"));
+fn a_rollback_undoes_a_release_and_no_switch_of_ports() {
+    let (handover, release) = ("netd.handover", "release");
+    let mut world = newest();
     let id = world
-        .ask(|it| crate::command::create_service(it, first.clone()))
+        .ask(|it| crate::command::create_service(it, spec("web")))
         .unwrap();
-    let mut next = first.clone();
-    for (label, value) in [("release", "2"), ("netd.handover", "active")] {
-        next.labels.insert(label.to_owned(), value.to_owned());
+    // The labels that a rollback would restore after an update to these.
+    let mut restored = |labels: &[(&str, &str)]| {
+        let mut next = spec("web");
+        next.labels = labels.iter().map(|it| (it.0.into(), it.1.into())).collect();
         let version = world.state.get::<Service>(id).unwrap().meta.version;
         world
             .ask(|it| update_service(it, id, version, next.clone(), Rollback::None))
             .unwrap();
-    }
-    let service = world.state.get::<Service>(id).unwrap();
-    assert_eq!(service.spec, next);
-    assert_eq!(service.previous.as_deref(), Some(&first));
+        let service = world.state.get::<Service>(id).unwrap();
+        assert_eq!(service.spec, next);
+        Vec::from_iter(service.previous.clone().unwrap().labels.into_values())
+    };
+    restored(&[(release, "1")]);
+    assert_eq!(
+        restored(&[(handover, "standby"), (release, "1")]),
+        ["standby"]
+    );
+    restored(&[(handover, "standby"), (release, "2")]);
+    assert_eq!(restored(&[(release, "2")]), ["1"]);
 }
 
 #[test]
