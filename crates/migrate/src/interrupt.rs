@@ -41,16 +41,27 @@ impl Migration {
         for group in groups.iter().filter(|it| it.is_switching()) {
             // The phase does not tell: the undo of a move resumes, and a move that ends a return switches.
             let own = self.services(Side::Netd, group).await?;
+            let (survey, brief) = (self.survey().await?, self.with_timeout(TIMEOUT));
+            let swarm = Side::Swarm(survey.manager());
             if own.iter().all(|it| spec::is_moving(&it.spec)) {
-                self.leave_ports(&self.survey().await?, group).await?;
-            } else if self.lacking_tasks(Side::Netd, group).await?.is_empty() {
-                let (survey, brief) = (self.survey().await?, self.with_timeout(TIMEOUT));
+                brief.leave_ports(&survey, group).await?;
+            } else if self.can_replace(Side::Netd, swarm, group).await? {
                 brief
                     .set_ports(&survey, group, Some(Handover::Active))
                     .await?;
             }
         }
         Ok(())
+    }
+
+    /// Whether a cluster has its tasks. `--ignore` does not excuse those that the `other` runs.
+    async fn can_replace(&self, side: Side<'_>, other: Side<'_>, group: &Group) -> Result<bool> {
+        let mut strict = self.quiet();
+        strict.options.ignore.clear();
+        let lacking = strict.lacking_tasks(side, group).await?.len();
+        Ok(lacking == 0
+            || self.lacking_tasks(side, group).await?.is_empty()
+                && lacking <= strict.lacking_tasks(other, group).await?.len())
     }
 
     async fn leave_ports(&self, survey: &Survey, group: &Group) -> Result<()> {
@@ -61,19 +72,15 @@ impl Migration {
                 spec::is_parked(&it.spec)
                     || spec::replicas(&it.spec) == Some(0) && group.services[it.name()].running > 0
             });
-            Ok(!is_stopped && self.lacking_tasks(swarm, group).await?.is_empty())
+            Ok(!is_stopped && self.can_replace(swarm, Side::Netd, group).await?)
         };
         if !serves().await? {
             return Ok(());
         }
-        let brief = self.with_timeout(TIMEOUT);
-        let given = brief
-            .set_ports(survey, group, Some(Handover::Standby))
-            .await;
+        let given = self.set_ports(survey, group, Some(Handover::Standby)).await;
         // The request that parks them may have been on its way.
         if !serves().await? {
-            brief
-                .set_ports(survey, group, Some(Handover::Active))
+            self.set_ports(survey, group, Some(Handover::Active))
                 .await?;
         }
         given
