@@ -104,6 +104,7 @@ fn a_rollback_undoes_a_release_and_no_switch_of_ports() {
         assert_eq!(service.spec, next);
         Vec::from_iter(service.previous.clone().unwrap().labels.into_values())
     };
+    restored(&[]);
     restored(&[(release, "1")]);
     assert_eq!(
         restored(&[(handover, "standby"), (release, "1")]),
