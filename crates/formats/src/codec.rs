@@ -22,6 +22,7 @@ const TEXTS: [&str; Format::NEWEST.number() as usize] = [
     include_str!("../schemas/7.schema"),
     include_str!("../schemas/8.schema"),
     include_str!("../schemas/9.schema"),
+    include_str!("../schemas/10.schema"),
 ];
 
 static SCHEMAS: [OnceLock<Schema>; TEXTS.len()] = [const { OnceLock::new() }; TEXTS.len()];

@@ -10,7 +10,7 @@ impl Format {
     /// The format of release 0.1.0 (commit 616c3d2), whose data has no number.
     pub const FIRST: Self = Self(1);
     /// The format of today's types.
-    pub const NEWEST: Self = Self(9);
+    pub const NEWEST: Self = Self(10);
 
     /// The format with this number, whether or not this release knows it.
     #[must_use]

@@ -119,13 +119,14 @@ async fn files_of_a_newer_release_are_named_and_left_as_they_are() {
     }
 }
 
-/// `recorded/N` has a snapshot and a log in format N. `NETD_RECORD_FORMATS=1` adds those of a new format.
+/// `recorded/N` has a snapshot and a log in format N. `NETD_RECORD_FORMATS=1` writes those of the newest format again,
+/// which each addition to its schema needs.
 #[tokio::test]
 async fn files_of_every_later_format_open() {
     for format in Format::known().filter(|it| *it > Format::FIRST) {
         let kept = format!("{}/src/log/recorded/{format}", env!("CARGO_MANIFEST_DIR"));
         let kept = Path::new(&kept);
-        if !kept.exists() && std::env::var_os("NETD_RECORD_FORMATS").is_some() {
+        if format == Format::NEWEST && std::env::var_os("NETD_RECORD_FORMATS").is_some() {
             record(format, kept).await;
         }
         let cluster = Cluster::new();
@@ -166,7 +167,7 @@ async fn record(format: Format, to: &Path) {
 }
 
 fn copy(from: &Path, to: &Path) {
-    fs::create_dir(to).unwrap();
+    fs::create_dir_all(to).unwrap();
     for (name, _) in FIRST {
         fs::copy(from.join(name), to.join(name)).unwrap();
     }
