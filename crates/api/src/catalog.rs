@@ -12,7 +12,7 @@ use crate::Protocol;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Catalog {
-    /// The index in the managers' log at which it was read; 0 from managers before 0.10.0.
+    /// The index in the managers' log at which it was read.
     #[serde(default)]
     pub index: u64,
 
@@ -76,7 +76,7 @@ pub struct CatalogNode {
     pub labels: BTreeMap<String, String>,
     /// Whether managers do not consider it down.
     pub is_up: bool,
-    /// The highest version of the objects that it is made from; 0 from managers before 0.10.0.
+    /// The highest version of the objects that it is made from.
     #[serde(default)]
     pub version: u64,
 }
@@ -102,7 +102,7 @@ pub struct CatalogInstance {
     pub meta: BTreeMap<String, String>,
     /// Whether it takes new connections. Consul calls the opposite `critical`.
     pub is_passing: bool,
-    /// The highest version of the objects that it is made from; 0 from managers before 0.10.0.
+    /// The highest version of the objects that it is made from.
     #[serde(default)]
     pub version: u64,
 }

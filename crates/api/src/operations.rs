@@ -465,12 +465,7 @@ macro_rules! declare {
 
             /// The tasks of the service with this ID.
             fn tasks_of<'a>(&'a self, service: &'a str) -> Pending<'a, Vec<Task>> {
-                Box::pin(async move {
-                    let mut tasks = self.list_tasks(Some(service.to_owned())).await?;
-                    // Releases before 0.7 answer with all tasks.
-                    tasks.retain(|it| it.service_id == service);
-                    Ok(tasks)
-                })
+                self.list_tasks(Some(service.to_owned()))
             }
 
             /// All standalone containers.
@@ -483,7 +478,7 @@ macro_rules! declare {
                 self.list_containers(true, false)
             }
 
-            /// The same with those of ended tasks, which releases before 0.7 do not keep.
+            /// The same with those of ended tasks.
             fn container_history(&self) -> Pending<'_, Vec<Container>> {
                 self.list_containers(true, true)
             }

@@ -115,7 +115,7 @@ pub struct SuggestedLabels {
     pub from: String,
     /// The value of `netd.allow.to`.
     pub to: String,
-    /// The longest time for which one node has audited it, in seconds; `null` from managers before 0.10.0.
+    /// The longest time for which one node has audited it, in seconds.
     #[serde(default)]
     pub observed_seconds: Option<u64>,
     /// Why rules may be missing. The labels are fit for `enforce` only without any.

@@ -101,7 +101,7 @@ pub enum StackHold {
     Held(String),
     /// It does not, for this reason.
     Refused(String),
-    /// It has no hold: that has ended as requested, or some nodes run a release without holds.
+    /// It has no hold: that has ended as requested.
     None,
 }
 

@@ -16,7 +16,6 @@ use crate::object::{
     BackupRecord, Backups, Cluster, Kind, LoadState, NodeVolumes, Service, Slot, Task, TaskState,
     Volume,
 };
-use crate::schedule::UPKEEP_SINCE;
 use crate::state::State;
 use crate::time::Time;
 use crate::timers::Timers;
@@ -270,9 +269,6 @@ pub fn sharers<'a>(
 
 /// Keeps the wish of a volume's writers beyond their removal.
 fn note_labels(draft: &mut Draft) {
-    if draft.format() < UPKEEP_SINCE {
-        return;
-    }
     let services = draft
         .changed(Kind::Service)
         .into_iter()

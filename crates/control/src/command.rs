@@ -25,8 +25,6 @@ mod token;
 mod upkeep;
 mod volume;
 
-use std::sync::Arc;
-
 pub use access::{changes_access, update_losses};
 pub(crate) use cluster::existing;
 pub use cluster::{create_cluster, replace_ca, rotate_secret, rotate_unlock_key, update_cluster};
@@ -39,8 +37,7 @@ pub use edge::holders::{
     withheld_ports,
 };
 pub use edge::ports::{
-    ADDRESS_PORTS_SINCE, address_warnings, admit_nodes, connect_nodes, new_exposures,
-    set_address_ports,
+    address_warnings, admit_nodes, connect_nodes, new_exposures, set_address_ports,
 };
 pub use edge::reach::reach_warnings;
 pub use edge::{BadEdge, block, create_address, end_move, move_address, remove_address, unblock};
@@ -71,7 +68,6 @@ pub use stack::{
 pub use standalone::report_containers;
 pub use takeover::{check_swarm_claims, forget_returned, may_add_claims};
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
-use upkeep::check_upkeep;
 pub use upkeep::{UpkeepRefusal, disable_backups, enable_backups, rebalance, request_backups};
 pub use volume::{
     FoundCopy, VolumeRefusal, adopt_volumes, awaited_volumes, check_obstacles, forget_contender,
@@ -81,8 +77,7 @@ pub use volume::{
 
 use model::spec::ServiceSpec;
 
-use crate::draft::Draft;
-use crate::object::{Node, Stored};
+use crate::object::Stored;
 use crate::state::{Refusal, State};
 
 /// Warnings for the labels of a service that have no effect yet, and for the ports that it takes from containers.
@@ -109,27 +104,4 @@ fn check_version<T: Stored>(object: &T, version: u64) -> Result<(), Refusal> {
     let (kind, id) = (T::KIND, object.id());
     let current = object.meta().version == version;
     current.then_some(()).ok_or(Refusal::Stale { kind, id })
-}
-
-/// Refuses what nodes of earlier releases do not understand; `since` is the major and minor number of the first one that does.
-fn check_releases(
-    draft: &Draft,
-    since: (u32, u32),
-    what: &'static str,
-) -> Result<(), CommandError> {
-    let is_old = |node: &&Arc<Node>| {
-        release(&node.description.version).is_some_and(|release| release < since)
-    };
-    let old = draft.all::<Node>().filter(is_old);
-    let nodes: Vec<String> = old.map(|node| node.description.hostname.clone()).collect();
-    if nodes.is_empty() {
-        return Ok(());
-    }
-    Err(CommandError::OldNodes { what, since, nodes })
-}
-
-/// Major and minor number of a version; `None` if the node has not reported it.
-fn release(version: &str) -> Option<(u32, u32)> {
-    let mut numbers = version.split('.').map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }

@@ -6,17 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use formats::Format;
 use model::{Id, PublishMode};
 use serde::{Deserialize, Serialize};
 
 use crate::object::{Network, Node, Task, TunnelEnd};
 use crate::state::State;
-
-/// The first format that passes encryption settings to nodes: older nodes would send packets of the
-/// network in plain text.
-pub const ENCRYPTION_SINCE: Format = Format::new(5);
-const NATIVE_SINCE: Format = Format::new(9);
 
 /// Encryption settings that a node needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,8 +19,7 @@ pub struct Encryption {
     pub networks: BTreeSet<u32>,
     /// All nodes that can encrypt; none while no network needs them.
     pub nodes: Vec<EncryptingNode>,
-    /// Whether the eBPF programs may attach to the tunnel's device. That rules out a downgrade: there the program of 0.9.0
-    /// drops all packets.
+    /// Whether the eBPF programs may attach to the tunnel's device. Nodes of 0.10.0 wait for `true`.
     #[serde(default)]
     pub is_native: bool,
 }
@@ -121,7 +114,7 @@ impl State {
         Encryption {
             networks,
             nodes,
-            is_native: self.format() >= NATIVE_SINCE,
+            is_native: true,
         }
     }
 }

@@ -1,18 +1,12 @@
 //! Counts the failures and restarts of each service, before the reaper removes their tasks.
 
-use formats::Format;
-
 use crate::draft::Draft;
 use crate::object::{Kind, Meta, Service, Task, TaskEndings, TaskState};
 
-const SINCE: Format = Format::new(9);
 /// Failures whose time is kept.
 const MAX_TIMES: usize = 100;
 
 pub(crate) fn decide(draft: &mut Draft) {
-    if draft.format() < SINCE {
-        return;
-    }
     for id in [Kind::Service, Kind::TaskEndings]
         .map(|it| draft.changed(it))
         .concat()

@@ -165,7 +165,7 @@ mod tests {
     use model::spec::PublishSpec;
 
     use super::*;
-    use crate::command::{ADDRESS_PORTS_SINCE, admit_nodes, create_address};
+    use crate::command::{admit_nodes, create_address};
     use crate::testing::{World, node, port, service};
 
     const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(198, 51, 100, 50));
@@ -173,7 +173,6 @@ mod tests {
     /// An address that avoids n2, and a service with a port in host mode.
     fn world(constraint: &str) -> World {
         let mut world = World::with_nodes(2);
-        world.decide(|it| it.raise(ADDRESS_PORTS_SINCE));
         let mut db = service(9, "db", 1);
         db.spec.task.placement.constraints = vec![constraint.parse().unwrap()];
         db.spec.endpoint.ports = vec![PublishSpec {

@@ -28,12 +28,6 @@ pub(crate) fn conflict(node: &Node, subnet: IpNetwork) -> Option<IpNetwork> {
     node.description.host_networks()?.conflicting(subnet)
 }
 
-/// A node of the first release. It does not report addresses, and cannot follow a network with new subnets.
-pub(crate) fn first_release(state: &State) -> Option<&Arc<Node>> {
-    let mut nodes = state.all::<Node>();
-    nodes.find(|it| it.is_present() && it.description.host_networks().is_none())
-}
-
 impl Node {
     /// Advice for the operator about networks that overlap addresses of this node; empty if there are none.
     #[must_use]

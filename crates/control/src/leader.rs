@@ -140,6 +140,9 @@ impl Leader {
     /// The next transaction to propose. Nothing else is decided until the log has accepted or refused it. `random` is a
     /// random number that is used for nothing else.
     pub fn decide(&mut self, state: &State, now: Time, random: u128) -> Option<Transaction> {
+        if let Some(raise) = upgrade::raise_to_floor(state, now, random) {
+            return Some(raise);
+        }
         if let Some(part) = self.rest.pop_front() {
             return Some(part);
         }
@@ -162,8 +165,6 @@ impl Leader {
         self.restarts.decide(&mut draft);
         self.updater.decide(&mut draft);
         self.allocator.decide(&mut draft);
-        self.scheduler
-            .set_unrecorded(self.reports.unrecorded_volumes(&draft));
         self.scheduler.decide(&mut draft);
         for task in self.scheduler.take_crowded() {
             self.allocator.give_own_ports(&mut draft, task);
@@ -172,7 +173,7 @@ impl Leader {
         self.reaper.decide(&mut draft);
         ownership::grant(&mut draft);
         self.host_services.decide(&mut draft);
-        self.rest = parts::of(draft.finish()?, state.format());
+        self.rest = parts::of(draft.finish()?);
         self.rest.pop_front()
     }
 

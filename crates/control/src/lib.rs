@@ -59,7 +59,7 @@ mod volumes;
 pub use api_socket::{API_LABEL, has_api_socket};
 pub use assignment::{Assignment, Difference};
 pub use draft::Draft;
-pub use encryption::{ENCRYPTION_SINCE, EncryptingNode, Encryption};
+pub use encryption::{EncryptingNode, Encryption};
 pub use keys::{GossipKey, GossipKeyRing};
 pub use leader::Leader;
 pub use model::spec::unnamed_volume;
@@ -67,14 +67,13 @@ pub use new_tasks::takes_task;
 pub use nodes::{Faults, GossipState};
 pub use object::{
     ApiToken, Arrival, Attachment, BackupRecord, BackupSettings, Backups, BadGenericResource,
-    CONTAINERS_SINCE, Cluster, Config, Description, Edge, EndedRun, Endpoint, FloatingAddress,
-    GenericResources, GoodBackup, Kind, LoadState, Manager, Meta, Move, MoveFailure, MoveProgress,
-    MoveState, Network, Node, NodeContainers, NodeCopy, NodeState, NodeStatus, NodeVolumes, Object,
-    Origin, Published, Reachability, Rebalance, RemovedService, Revision, Runs, STACK_LABEL,
-    Secret, Service, Slot, StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored,
-    Table, Task, TaskEndings, TaskMove, TaskState, TaskStatus, TokenRole, TunnelEnd,
-    UnnamedVolumes, Update, UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport,
-    VolumeUser, stack_of,
+    Cluster, Config, Description, Edge, EndedRun, Endpoint, FloatingAddress, GenericResources,
+    GoodBackup, Kind, LoadState, Manager, Meta, Move, MoveFailure, MoveProgress, MoveState,
+    Network, Node, NodeContainers, NodeCopy, NodeState, NodeStatus, NodeVolumes, Object, Origin,
+    Published, Reachability, Rebalance, RemovedService, Revision, Runs, STACK_LABEL, Secret,
+    Service, Slot, StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored, Table,
+    Task, TaskEndings, TaskMove, TaskState, TaskStatus, TokenRole, TunnelEnd, UnnamedVolumes,
+    Update, UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
 };
 pub use rebalancer::{RebalancePlan, Unmovable};
 pub use replacement::{awaits_move, is_outdated, restarts_process};
@@ -88,4 +87,3 @@ pub use upgrade::held_back_by;
 pub use volumes::claim::{ScopeLabel, device_of, is_shared_device};
 pub use volumes::unnamed::{keeps_unnamed, may_have, passes_on};
 pub use volumes::usage::VolumeUsers;
-pub use volumes::{VOLUME_CHECKS_SINCE, VOLUMES_SINCE};

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use formats::Format;
 use model::policy::TaskPolicy;
 use model::spec::{Availability, NetworkSpec, PublishSpec, ServiceSpec};
 use model::{Id, PublishMode};
@@ -14,7 +13,6 @@ use crate::time::Time;
 
 /// A node that returns within this time drains its tasks itself, which resets no connection.
 const GRACE: Duration = Duration::from_secs(10);
-pub(crate) const RESTRICTIONS_SINCE: Format = Format::new(9);
 
 /// Whether a node has been down for too long to wait for it.
 #[must_use]
@@ -55,9 +53,6 @@ type Changes = BTreeMap<(Kind, Id), Option<Object>>;
 
 /// Sets [`Service::restricted_after`] where a decision takes access away.
 pub(crate) fn note_restrictions(base: &State, changes: &mut Changes) {
-    if base.format() < RESTRICTIONS_SINCE {
-        return;
-    }
     let changed = |kind| changes.keys().filter(move |it| it.0 == kind).map(|it| it.1);
     let has_other_spec = |id| {
         base.get::<Network>(id)
@@ -211,7 +206,6 @@ mod tests {
     #[test]
     fn only_changes_that_take_access_away_are_noted() {
         let (mut world, id) = (world(), Id::new(9));
-        world.decide(|draft| draft.raise(RESTRICTIONS_SINCE));
         let spec = NetworkSpec {
             name: "app".parse().unwrap(),
             labels: Labels::new(),

@@ -32,7 +32,7 @@ pub use service::{
 };
 pub(crate) use stack::PrunedService;
 pub use stack::{Revision, STACK_LABEL, StackHistory, StackHold, UnnamedVolumes, stack_of};
-pub use standalone::{CONTAINERS_SINCE, NodeContainers, StandaloneContainer, StandalonePort};
+pub use standalone::{NodeContainers, StandaloneContainer, StandalonePort};
 pub use task::{Attachment, Slot, Task, TaskEndings, TaskState, TaskStatus};
 pub(crate) use task::{is_placed, is_wanted};
 pub use token::{ApiToken, TokenRole};

@@ -19,7 +19,7 @@ use crate::object::{
 use crate::state::State;
 use crate::time::Time;
 use crate::volumes::claim::{self, claims};
-use crate::volumes::{VOLUMES_SINCE, add_user, claimants, create, last_writers, predecessors};
+use crate::volumes::{add_user, claimants, create, last_writers, predecessors};
 
 /// Records volumes and their users.
 #[derive(Debug, Default)]
@@ -35,9 +35,6 @@ pub(crate) struct Ownership {
 impl Ownership {
     /// The decisions before tasks are replaced and placed.
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
-        if draft.format() < VOLUMES_SINCE {
-            return;
-        }
         let has_claims = |id: &Id| {
             draft
                 .get::<Service>(*id)

@@ -6,7 +6,6 @@
 
 use std::collections::VecDeque;
 
-use formats::Format;
 use model::Id;
 
 use crate::encoded;
@@ -15,23 +14,15 @@ use crate::state::{Change, Transaction};
 
 /// Size in bytes after which a transaction ends.
 const ENOUGH: usize = 1 << 20;
-/// The same in format 1, which has no compression: a thousand tasks have a thousand copies of one spec.
-const ENOUGH_UNCOMPRESSED: usize = 512 << 10;
 /// Minimum size that a change counts for: applying it takes time, too.
 const LEAST: usize = 300;
 
-/// Divides a transaction for a log with this format.
-pub(crate) fn of(whole: Transaction, log: Format) -> VecDeque<Transaction> {
+/// Divides a transaction.
+pub(crate) fn of(whole: Transaction) -> VecDeque<Transaction> {
     let moves_a_network = whole.changes.iter().any(|change| {
         matches!(change, Change::Put(Object::Network(network)) if network.meta.version != 0)
     });
-    let enough = if moves_a_network {
-        usize::MAX
-    } else if log == Format::FIRST {
-        ENOUGH_UNCOMPRESSED
-    } else {
-        ENOUGH
-    };
+    let enough = if moves_a_network { usize::MAX } else { ENOUGH };
     let Transaction {
         id,
         time,

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use model::Id;
 
 use crate::draft::Draft;
-use crate::object::{Service, Task, TaskState, TaskStatus};
-use crate::state::State;
+use crate::object::{Task, TaskState, TaskStatus};
 use crate::time::Time;
-use crate::volumes::{VOLUME_CHECKS_SINCE, directories, unnamed};
+use crate::volumes::{directories, unnamed};
 
 /// Maximum length of a message or an error in bytes; the rest is cut off.
 const MAX_TEXT: usize = 4096;
@@ -33,28 +32,6 @@ impl Reports {
             status.unnamed_volumes = known.unnamed_volumes;
         }
         self.pending.insert((task, node), status);
-    }
-
-    /// The nodes with the unnamed volumes of single tasks, by service, while the cluster's format cannot record them.
-    pub(crate) fn unrecorded_volumes(&self, state: &State) -> BTreeMap<Id, Id> {
-        if state.format() >= VOLUME_CHECKS_SINCE {
-            return BTreeMap::new();
-        }
-        let reports = self
-            .pending
-            .iter()
-            .filter(|(_, it)| !it.unnamed_volumes.is_empty());
-        let mut tasks = Vec::from_iter(reports.filter_map(|((id, _), _)| state.get::<Task>(*id)));
-        tasks.retain(|it| {
-            state
-                .get::<Service>(it.service)
-                .is_some_and(|it| unnamed::passes_on(&it.spec))
-        });
-        tasks.sort_by_key(|it| it.age());
-        tasks
-            .iter()
-            .filter_map(|it| Some((it.service, it.node?)))
-            .collect()
     }
 
     /// Commits statuses that are newer than the known ones. A report may be late, or from the task's previous node.

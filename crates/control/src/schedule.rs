@@ -10,8 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::time::Time;
 
-/// The first format with schedules, backups and rebalancing.
-pub(crate) const UPKEEP_SINCE: formats::Format = formats::Format::new(9);
 const MAX_LENGTH: usize = 512;
 /// The difference between the clocks of managers that does not count as a step.
 const SKEW: Duration = Duration::from_secs(10);

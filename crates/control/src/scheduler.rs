@@ -40,10 +40,6 @@ pub(crate) struct Scheduler {
     waiting: BTreeSet<Id>,
     failures: Failures,
     nodes: NodeSet,
-    /// The nodes with unnamed volumes that have no record during an upgrade, by service.
-    unrecorded: BTreeMap<Id, Id>,
-    /// Whether that has changed since the last decision.
-    has_other_homes: bool,
     /// Tasks that wait for host ports of their own.
     crowded: Vec<Id>,
 }
@@ -58,11 +54,6 @@ impl Scheduler {
 
     pub(crate) fn take_crowded(&mut self) -> Vec<Id> {
         std::mem::take(&mut self.crowded)
-    }
-
-    pub(crate) fn set_unrecorded(&mut self, unrecorded: BTreeMap<Id, Id>) {
-        self.has_other_homes = self.unrecorded != unrecorded;
-        self.unrecorded = unrecorded;
     }
 
     fn place_all(&mut self, draft: &mut Draft, due: Vec<Arc<Task>>) {
@@ -96,10 +87,9 @@ impl Scheduler {
                 .is_some_and(|it| it.spec.is_step_of_move());
             let failures = self.failures.of(service, generation).filter(|_| !is_moving);
             hosts.select_service(service, draft, failures);
-            let unrecorded = self.unrecorded.get(&service).copied();
-            if is_free && (unrecorded.is_some() || !claims(draft, &group[0]).is_empty()) {
+            if is_free && !claims(draft, &group[0]).is_empty() {
                 for task in &group {
-                    place_with_volumes(draft, hosts, task, unrecorded);
+                    place_with_volumes(draft, hosts, task);
                 }
             } else if is_free {
                 place_on_owner(draft, hosts, &mut group);
@@ -116,8 +106,7 @@ impl Scheduler {
     /// The tasks to place: new ones, and all waiting ones if there may be room.
     fn changed_tasks(&mut self, draft: &Draft) -> Vec<Arc<Task>> {
         let has_changed = |kind| !draft.changed(kind).is_empty();
-        let mut has_room =
-            self.has_other_homes || has_changed(Kind::Node) || has_changed(Kind::Volume);
+        let mut has_room = has_changed(Kind::Node) || has_changed(Kind::Volume);
         let mut new = BTreeSet::new();
         for id in draft.changed(Kind::Task) {
             let task = draft.get::<Task>(id);
@@ -251,15 +240,10 @@ fn awaits_return(state: &State, task: &Task, node: Id) -> bool {
 }
 
 /// Places a task on the node that has its data, or anywhere if there is none yet.
-fn place_with_volumes(
-    draft: &mut Draft,
-    hosts: &mut NodeSet,
-    task: &Arc<Task>,
-    unrecorded: Option<Id>,
-) {
+fn place_with_volumes(draft: &mut Draft, hosts: &mut NodeSet, task: &Arc<Task>) {
     let claims = claims(draft, task);
     let home = match volumes::home(draft, task, &claims) {
-        Ok(home) => home.or_else(|| volumes::Home::unrecorded(draft, unrecorded?)),
+        Ok(home) => home,
         Err(reason) => return refuse(draft, task, &reason),
     };
     let node = home.as_ref().map(|it| it.node);

@@ -127,6 +127,11 @@ impl State {
         self.format
     }
 
+    /// Raises older data to [`Format::FLOOR`] outside of a log, for a restore or a forced new cluster.
+    pub fn raise_to_floor(&mut self) {
+        self.format = self.format.max(Format::FLOOR);
+    }
+
     /// Kind and identifier of all objects.
     pub(crate) fn keys(&self) -> impl Iterator<Item = (Kind, Id)> {
         fn each<T: Stored>(table: &Table<T>) -> impl Iterator<Item = (Kind, Id)> {

@@ -1,6 +1,6 @@
 //! Go templates in the specs of tasks, `{{.Service.Name}}-{{.Task.Slot}}`, and in secrets and configs: `{{secret "key"}}`.
 //!
-//! Plain placeholders are substituted here: nodes before 0.9.0 know only these, also in forms that Go refuses, and the
+//! Plain placeholders are substituted here: stored specs have them in forms that Go refuses, and the
 //! leader expands names of volumes in each pass. Any other template goes to the engine in [`go`].
 
 mod go;
@@ -61,14 +61,6 @@ impl BadTemplate {
     }
 }
 
-/// The part of the language that a template uses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Syntax {
-    /// Only that of releases before 0.9.0.
-    Placeholders,
-    Go,
-}
-
 impl Facts<'_> {
     /// Expands a template.
     ///
@@ -84,7 +76,7 @@ impl Facts<'_> {
     /// When one is not a template.
     pub fn fill_process(&self, process: &Process) -> Result<Process, BadTemplate> {
         let (scope, mut process) = (self.scope(None), process.clone());
-        for (text, _) in templates(&mut process) {
+        for text in templates(&mut process) {
             *text = scope.expand(text)?;
         }
         Ok(process)
@@ -116,21 +108,16 @@ impl Facts<'_> {
 }
 
 /// Checks the templates that nodes expand for the tasks of a service, with examples for the values of task and node.
-pub(crate) fn check(spec: &ServiceSpec) -> Result<Syntax, BadTemplate> {
+pub(crate) fn check(spec: &ServiceSpec) -> Result<(), BadTemplate> {
     let scope = Scope::example(&spec.labels);
-    let mut needed = Syntax::Placeholders;
-    for (text, least) in templates(&mut spec.task.process.clone()) {
-        needed = needed.max(least);
-        if substitute(text, |action| scope.find(action)).is_none() {
-            scope.expand(text)?;
-            needed = Syntax::Go;
-        }
+    for text in templates(&mut spec.task.process.clone()) {
+        scope.expand(text)?;
     }
-    Ok(needed)
+    Ok(())
 }
 
 /// Checks the syntax of a secret or config. Its values depend on the service that uses it.
-pub(crate) fn check_data(name: &str, data: &[u8]) -> Result<Syntax, BadTemplate> {
+pub(crate) fn check_data(name: &str, data: &[u8]) -> Result<(), BadTemplate> {
     let bad = |reason| BadTemplate::new(name, reason);
     let text = str::from_utf8(data).map_err(|_| bad("not UTF-8 text".to_owned()))?;
     let labels = Labels::new();
@@ -140,10 +127,9 @@ pub(crate) fn check_data(name: &str, data: &[u8]) -> Result<Syntax, BadTemplate>
         is_known.then_some("")
     };
     if substitute(text, is_plain).is_some() {
-        return Ok(Syntax::Placeholders);
+        return Ok(());
     }
-    go::check(text).map_err(bad)?;
-    Ok(Syntax::Go)
+    go::check(text).map_err(bad)
 }
 
 /// Expands a template that has one value for all tasks of a slot; `None` for any other.
@@ -157,30 +143,28 @@ pub(crate) fn fill_for_slot(text: &str, service: &Service, slot: Slot) -> Option
     scope.expand(text).ok()
 }
 
-/// The texts of a process that have actions, each with the least syntax of a release that expands it.
-fn templates(process: &mut Process) -> Vec<(&mut String, Syntax)> {
-    let mut always: Vec<_> = process.environment.iter_mut().collect();
-    always.extend(&mut process.hostname);
-    let mut newer = Vec::new();
+/// The texts of a process that have actions.
+fn templates(process: &mut Process) -> Vec<&mut String> {
+    let mut texts: Vec<_> = process.environment.iter_mut().collect();
+    texts.extend(&mut process.hostname);
     for mount in process.container.iter_mut().flat_map(|it| &mut it.mounts) {
-        newer.push(&mut mount.target);
+        texts.push(&mut mount.target);
         match &mut mount.source {
-            Source::Bind { path, .. } => always.push(path),
+            Source::Bind { path, .. } => texts.push(path),
             Source::Volume {
                 name,
                 options,
                 labels,
                 ..
             } => {
-                always.extend(name);
-                newer.extend(options.values_mut().chain(labels.values_mut()));
+                texts.extend(name);
+                texts.extend(options.values_mut().chain(labels.values_mut()));
             }
             Source::Memory { .. } => {}
         }
     }
-    let always = always.into_iter().map(|it| (it, Syntax::Placeholders));
-    let all = always.chain(newer.into_iter().map(|it| (it, Syntax::Go)));
-    all.filter(|(text, _)| text.contains("{{")).collect()
+    texts.retain(|text| text.contains("{{"));
+    texts
 }
 
 /// The values that a template can refer to.
@@ -425,8 +409,8 @@ mod tests {
     #[test]
     fn data_is_only_parsed_when_it_is_created() {
         let check = |text: &str| check_data("site", text.as_bytes());
-        assert_eq!(check(r#"{{secret "a"}}"#), Ok(Syntax::Placeholders));
-        assert_eq!(check(r#"{{if secret "a"}}{{end}}"#), Ok(Syntax::Go));
+        assert_eq!(check(r#"{{secret "a"}}"#), Ok(()));
+        assert_eq!(check(r#"{{if secret "a"}}{{end}}"#), Ok(()));
         let error = check("password {{if 1}}").unwrap_err().to_string();
         assert!(!error.contains("password"), "{error}");
     }

@@ -19,11 +19,28 @@ use crate::{
 };
 
 /// A state with a log that commits everything at once.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct World {
     pub(crate) state: State,
     pub(crate) time: Time,
     index: u64,
+}
+
+impl Default for World {
+    fn default() -> Self {
+        Self {
+            state: empty_state(),
+            time: Time::default(),
+            index: 0,
+        }
+    }
+}
+
+/// A state without objects, as a leader has raised it.
+pub(crate) fn empty_state() -> State {
+    let mut state = State::default();
+    state.raise_to_floor();
+    state
 }
 
 impl World {

@@ -19,7 +19,7 @@ const RECENT: Duration = Duration::from_secs(600);
 /// Delay from which a scheduled run is late.
 const LATE: Duration = Duration::from_secs(60);
 
-/// Before format 9 only the task history has them.
+/// Number of recent failures. Those in data from before format 9 are only in the task history.
 #[must_use]
 pub fn recent_failures(state: &State, service: &Service, now: Time) -> u64 {
     let kept = state

@@ -1,7 +1,8 @@
-//! Raises the cluster's format when no node needs the present one.
+//! Raises the cluster's format.
 //!
-//! Until then each node can return to the previous release, and every node can be a manager: each release reads all
-//! earlier formats.
+//! Data below [`Format::FLOOR`] is raised to that format before anything else is decided, so no rule needs to know
+//! older formats. The next format follows when no node needs the present one. Until then each node can return to the
+//! release before, and every node can be a manager.
 
 use std::sync::Arc;
 
@@ -9,7 +10,19 @@ use formats::Format;
 
 use crate::draft::Draft;
 use crate::object::Node;
-use crate::state::State;
+use crate::state::{State, Transaction};
+use crate::time::Time;
+
+/// The transaction that raises older data. Node records do not hold it back: a node with an older release gets no
+/// session, so its record would never change.
+pub(crate) fn raise_to_floor(state: &State, now: Time, random: u128) -> Option<Transaction> {
+    if state.format() >= Format::FLOOR {
+        return None;
+    }
+    let mut draft = Draft::new(state, now, random);
+    draft.raise(Format::FLOOR);
+    draft.finish()
+}
 
 pub(crate) fn decide(draft: &mut Draft) {
     if draft.format() >= Format::NEWEST || draft.cluster().is_none() {
@@ -36,7 +49,40 @@ mod tests {
     use model::{HostNetworks, Id};
 
     use super::*;
-    use crate::testing::{World, node};
+    use crate::Leader;
+    use crate::object::Task;
+    use crate::testing::{World, cluster, node, service};
+
+    #[test]
+    fn older_data_is_raised_before_any_other_decision_whatever_its_nodes_have_reported() {
+        for format in Format::known().filter(|format| *format < Format::FLOOR) {
+            let mut draft = Draft::new(&State::default(), Time::default(), 1);
+            draft.raise(format);
+            draft.put(cluster());
+            draft.put(service(10, "web", 1));
+            let mut old = node(1);
+            old.description
+                .labels
+                .insert("netd.format".to_owned(), format.to_string());
+            draft.put(old);
+            let mut state = State::default();
+            state.apply(draft.finish().unwrap(), 1).unwrap();
+            assert_eq!(state.format(), format);
+
+            let mut leader = Leader::new(&state);
+            let first = leader.decide(&state, Time::default(), 2).unwrap();
+            assert_eq!(
+                (first.format, first.changes.len()),
+                (Some(Format::FLOOR), 0)
+            );
+            state.apply(first, 2).unwrap();
+            let second = leader.decide(&state, Time::default(), 3).unwrap();
+            state.apply(second, 3).unwrap();
+            assert_eq!(state.all::<Task>().count(), 1, "format {format}");
+            assert_eq!(state.format(), Format::FLOOR);
+            assert_eq!(held_back_by(&state).count(), 1);
+        }
+    }
 
     #[test]
     fn the_format_is_raised_when_the_last_node_knows_the_next() {
@@ -50,7 +96,7 @@ mod tests {
             world.decide(decide);
         };
         upgrade(&mut world, 1);
-        assert_eq!(world.state.format(), Format::FIRST);
+        assert_eq!(world.state.format(), Format::FLOOR);
         let behind: Vec<_> = held_back_by(&world.state).map(|node| node.id).collect();
         assert_eq!(behind, [Id::new(2)]);
         upgrade(&mut world, 2);

@@ -11,7 +11,6 @@ pub(crate) mod usage;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use formats::Format;
 use model::Id;
 use model::spec::ServiceSpec;
 
@@ -22,13 +21,6 @@ use crate::object::{
     is_placed, is_wanted,
 };
 use crate::state::State;
-
-/// The first format with [`Volume`]. Before it, a task only stays on the node of its predecessor.
-pub const VOLUMES_SINCE: Format = Format::new(8);
-
-/// The first format with unnamed volumes that have an owner, moves that are prepared and undone, and the reports
-/// `Local` and `Found`.
-pub const VOLUME_CHECKS_SINCE: Format = Format::new(9);
 
 /// Tasks with their claims, including ended ones, by the names of the volumes.
 pub(crate) fn claimants(state: &State) -> BTreeMap<String, Vec<(Arc<Task>, Claim)>> {
@@ -147,20 +139,6 @@ pub(crate) struct Home {
     pub(crate) text: String,
 }
 
-impl Home {
-    /// That of unnamed volumes during an upgrade. Without a record there is no recovery, so it ends with its node.
-    pub(crate) fn unrecorded(state: &State, node: Id) -> Option<Self> {
-        let name = &state.get::<Node>(node)?.description.hostname;
-        Some(Self {
-            node,
-            is_owner: true,
-            text: format!(
-                "unnamed volumes are on {name} (label the service netd.scope=node to start without them)"
-            ),
-        })
-    }
-}
-
 /// The node on which a task with these claims has to run, if any; the error is the reason to wait.
 pub(crate) fn home(state: &State, task: &Task, claims: &[Claim]) -> Result<Option<Home>, String> {
     let mut homes = Vec::new();
@@ -259,8 +237,7 @@ pub(crate) fn readers(state: &State, claims: &[Claim]) -> Vec<Id> {
 
 /// Makes a task that has just been assigned a user of its volumes, and its node the owner of new ones.
 pub(crate) fn take(draft: &mut Draft, task: Id, claims: &[Claim]) {
-    let task = draft.get::<Task>(task).cloned();
-    let Some(task) = task.filter(|_| draft.format() >= VOLUMES_SINCE) else {
+    let Some(task) = draft.get::<Task>(task).cloned() else {
         return;
     };
     for claim in claims {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use api::{ClientError, Exec, InputStream, Output, OutputStream};
+use api::{Exec, InputStream, Output, OutputStream};
 use axum::Json;
 use axum::body::Body as RequestBody;
 use axum::extract::{FromRequest as _, Path, Request, State};
@@ -196,13 +196,7 @@ pub(crate) async fn start(
         has_errors: config.attach_stderr,
         detach_keys: detach_keys(&config.detach_keys)?,
     };
-    let mut started = engine.client.exec(&process.container, &order).await;
-    // A node of release 0.8, behind the socket of the whole cluster.
-    if matches!(&started, Err(ClientError::Refused { message, .. }) if message.contains("unknown field `ID`"))
-    {
-        let order = Exec { id: None, ..order };
-        started = engine.client.exec(&process.container, &order).await;
-    }
+    let started = engine.client.exec(&process.container, &order).await;
     let execs = engine.execs.clone();
     let streams = match started.map_err(Error::from) {
         Ok(live) if detach => {

@@ -9,6 +9,11 @@ pub struct Format(u16);
 impl Format {
     /// The format of release 0.1.0 (commit 616c3d2), whose data has no number.
     pub const FIRST: Self = Self(1);
+    /// The oldest format in which this release talks to other nodes and makes decisions: that of [`Self::FLOOR_RELEASE`].
+    /// Older data is only read, and raised to this format.
+    pub const FLOOR: Self = Self(9);
+    /// The release before this one, the oldest that a cluster mixes with.
+    pub const FLOOR_RELEASE: &str = "0.10.0";
     /// The format of today's types.
     pub const NEWEST: Self = Self(10);
 
@@ -33,6 +38,11 @@ impl Format {
     /// All formats of this release, the newest first.
     pub fn known() -> impl Iterator<Item = Self> {
         (Self::FIRST.0..=Self::NEWEST.0).rev().map(Self)
+    }
+
+    /// The formats of messages between nodes, the newest first.
+    pub fn spoken() -> impl Iterator<Item = Self> {
+        Self::known().filter(|format| *format >= Self::FLOOR)
     }
 }
 

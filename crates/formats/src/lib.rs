@@ -10,7 +10,8 @@
 //! today's value ── postcard ──► today's bytes ── translate ──► old bytes, or an error
 //! ```
 //!
-//! All data of a cluster has one [`Format`], which is raised when no node of an earlier release is left.
+//! All data of a cluster has one [`Format`], which is raised when no node of the release before is left. Data
+//! below [`Format::FLOOR`] is raised to that format as soon as it has a leader.
 #![forbid(unsafe_code)]
 
 mod codec;

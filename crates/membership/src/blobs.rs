@@ -6,13 +6,10 @@ use std::io::Read;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use formats::Format;
 use images::Name;
 use model::Id;
 use model::spec::Role;
-use rpc::{
-    BLOBS_SINCE, BlobPart, BlobQuery, BlobRequest, Error, MessageReceiver, MessageSender, Tls,
-};
+use rpc::{BlobPart, BlobQuery, BlobRequest, Error, MessageReceiver, MessageSender, Tls};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -51,16 +48,10 @@ struct Pending {
 }
 
 impl BlobBroker {
-    /// Registers a node's session; returns the requests to send on it. Nodes of earlier releases get none.
-    pub(super) fn register(
-        &self,
-        (node, role): (Id, Role),
-        format: Format,
-    ) -> mpsc::Receiver<BlobRequest> {
+    /// Registers a node's session; returns the requests to send on it.
+    pub(super) fn register(&self, (node, role): (Id, Role)) -> mpsc::Receiver<BlobRequest> {
         let (requests, queue) = mpsc::channel(QUEUE);
-        if format >= BLOBS_SINCE {
-            self.state().sessions.insert(node, (role, requests));
-        }
+        self.state().sessions.insert(node, (role, requests));
         queue
     }
 

@@ -12,10 +12,8 @@ use control::command::{
     rotate_keys,
 };
 use control::{
-    Assignment, CONTAINERS_SINCE, ENCRYPTION_SINCE, Encryption, GossipKey, Node, NodeState, Origin,
-    StandaloneContainer, State, VOLUME_CHECKS_SINCE,
+    Assignment, Encryption, GossipKey, Node, NodeState, Origin, StandaloneContainer, State,
 };
-use formats::Format;
 use model::Id;
 use model::spec::Role;
 use raft::{Manager, Member, NodeReport, NotDone};
@@ -253,14 +251,11 @@ impl NodeSession<'_> {
         self.send_kept_logs().await
     }
 
-    /// Commits the report about standalone containers, as soon as the cluster's format has them.
+    /// Commits the report about standalone containers.
     async fn store_containers(&mut self) {
         let Some(containers) = &self.containers else {
             return;
         };
-        if self.manager.state().format() < CONTAINERS_SINCE {
-            return;
-        }
         let reporting = self.manager.command(|draft| {
             report_containers(draft, self.node, containers.clone());
             Ok(())
@@ -273,9 +268,7 @@ impl NodeSession<'_> {
 
     /// The same for the names of volumes.
     async fn store_volumes(&mut self) {
-        let names = self.volumes.as_ref();
-        let Some(names) = names.filter(|_| self.manager.state().format() >= VOLUME_CHECKS_SINCE)
-        else {
+        let Some(names) = &self.volumes else {
             return;
         };
         let reporting = self.manager.command(|draft| {
@@ -375,17 +368,11 @@ impl NodeSession<'_> {
         Ok(())
     }
 
-    /// Sends the encrypted networks at once, and the keys of all nodes soon. A node of an earlier release gets no tasks
-    /// there.
+    /// Sends the encrypted networks at once, and the keys of all nodes soon.
     async fn send_encryption(&mut self) -> Result<(), Error> {
         let state = self.manager.state();
-        if self.sender.format() < ENCRYPTION_SINCE {
-            return Ok(());
-        }
         match &self.encryption {
-            Some((known, _))
-                if known.has_networks_of(&state) && known.format() == state.format() =>
-            {
+            Some((known, _)) if known.has_networks_of(&state) => {
                 if !known.has_nodes_of(&state) && self.keys_due.is_none() {
                     let nodes = u32::try_from(state.all::<Node>().count()).unwrap_or(u32::MAX);
                     self.keys_due = Some(Instant::now() + KEY_DELAY.saturating_mul(nodes));
@@ -414,9 +401,6 @@ impl NodeSession<'_> {
 
     /// Has the node remove the logs of tasks that are not in the state any more.
     async fn send_kept_logs(&mut self) -> Result<(), Error> {
-        if self.sender.format() == Format::FIRST {
-            return Ok(());
-        }
         let state = self.manager.state();
         let tasks: BTreeSet<Id> = state.tasks_on(self.node).map(|it| it.id).collect();
         if self

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use control::GossipKey;
 use control::command::{adopt_keys, advance_keys};
-use formats::Format;
 use raft::{Leadership, Manager};
 use swim::{Key, KeyRing};
 use tokio::time::sleep;
@@ -40,14 +39,10 @@ pub(super) async fn run(manager: Manager, dir: StateDir) {
 /// Time until the next step.
 fn wait(manager: &Manager) -> Duration {
     let state = manager.state();
-    match state.cluster() {
-        // In format 1, nodes rotate the keys by gossip.
-        Some(cluster) if state.format() > Format::FIRST => {
-            let due = cluster.gossip.due().unwrap_or_default();
-            due.since(manager.now())
-        }
-        Some(_) | None => Duration::MAX,
-    }
+    state.cluster().map_or(Duration::MAX, |cluster| {
+        let due = cluster.gossip.due().unwrap_or_default();
+        due.since(manager.now())
+    })
 }
 
 async fn step(manager: &Manager, dir: &StateDir) -> anyhow::Result<()> {

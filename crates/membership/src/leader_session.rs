@@ -6,12 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::ca::KeyId;
-use control::{
-    Assignment, CONTAINERS_SINCE, Encryption, TaskStatus, VOLUME_CHECKS_SINCE, VOLUMES_SINCE,
-    VolumeEvent, VolumeReport,
-};
+use control::{Assignment, Encryption, TaskStatus, VolumeReport};
 use model::Id;
-use rpc::{ATTACH_SINCE, Denied, Error, FromManager, FromNode, Session, Tls};
+use rpc::{Denied, Error, FromManager, FromNode, Session, Tls};
 use runtime::Executor;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -250,12 +247,7 @@ impl LeaderSession {
         let mut containers = ContainerReports::new(self.context.containers.clone());
         loop {
             for wanted in attachments.requested() {
-                let task = wanted.task;
-                if sender.format() < ATTACH_SINCE {
-                    let reason =
-                        "the managers run an earlier release of netd, which attaches no containers";
-                    attachments.refuse(task, reason.to_owned());
-                } else if attached.insert(task) {
+                if attached.insert(wanted.task) {
                     sender.send(&FromNode::Attach(wanted)).await?;
                 }
             }
@@ -285,16 +277,13 @@ impl LeaderSession {
                     }
                 }
                 Some(report) = self.reports.recv() => progress.collect(report),
-                Some(report) = self.volumes.recv(), if sender.format() >= VOLUMES_SINCE => {
-                    let is_newer = matches!(report.event, VolumeEvent::Local | VolumeEvent::Found(_));
-                    if !is_newer || sender.format() >= VOLUME_CHECKS_SINCE {
-                        sender.send(&FromNode::Volume(report)).await?;
-                    }
+                Some(report) = self.volumes.recv() => {
+                    sender.send(&FromNode::Volume(report)).await?;
                 }
-                Some(all) = volume_names.recv(), if sender.format() >= VOLUME_CHECKS_SINCE => {
+                Some(all) = volume_names.recv() => {
                     sender.send(&FromNode::VolumeNames(all)).await?;
                 }
-                all = containers.next(), if sender.format() >= CONTAINERS_SINCE => {
+                all = containers.next() => {
                     sender.send(&FromNode::Containers(all)).await?;
                 }
                 Ok(()) = self.manager.changed() => {}

@@ -366,7 +366,7 @@ impl Membership {
     /// Queries logs of tasks from the leader.
     ///
     /// # Errors
-    /// When the leader is unreachable, or runs an earlier release.
+    /// When the leader is unreachable.
     pub async fn query_logs(
         &self,
         manager: &Manager,

@@ -60,13 +60,8 @@ impl OtherNodes {
     /// Connects with the part of the leader's API that this node may use.
     pub async fn connect_manager(&self) -> io::Result<UnixStream> {
         let (leader, tls) = self.leader()?;
-        match rpc::open_api(&leader, &tls).await {
-            Ok(tunnel) => stream(tunnel),
-            Err(rpc::Error::Version) => Err(io::Error::other(format!(
-                "the manager at {leader} runs a release of netd without an API for workers: upgrade it"
-            ))),
-            Err(error) => Err(io::Error::other(format!("reach {leader}: {error}"))),
-        }
+        let tunnel = rpc::open_api(&leader, &tls).await;
+        stream(tunnel.map_err(|error| io::Error::other(format!("reach {leader}: {error}")))?)
     }
 
     /// Passes the other end of [`Self::connect_manager`] to [`Self::next_client`], and returns when it has ended.

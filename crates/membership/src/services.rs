@@ -106,10 +106,9 @@ impl Services for ManagerServices {
         origin: Origin,
         session: Session<FromManager, FromNode>,
     ) {
-        let format = session.sender.format();
-        let logs = self.logs.register(node.node, format);
-        let blobs = self.blobs.register((node.node, node.role), format);
-        let tunnels = self.tunnels.register(node.node, format);
+        let logs = self.logs.register(node.node);
+        let blobs = self.blobs.register((node.node, node.role));
+        let tunnels = self.tunnels.register(node.node);
         let place = (&self.manager, &self.dir);
         let requests = (logs, blobs, tunnels);
         dispatcher::attend(

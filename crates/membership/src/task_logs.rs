@@ -9,10 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use formats::Format;
 use model::Id;
 use raft::Manager;
-use rpc::{LOGS_SINCE, LogEvent, LogQuery, LogRequest, MessageReceiver, MessageSender};
+use rpc::{LogEvent, LogQuery, LogRequest, MessageReceiver, MessageSender};
 use tokio::sync::{Semaphore, mpsc};
 
 use merge::Source;
@@ -37,7 +36,7 @@ pub(super) struct LogBroker {
 #[derive(Debug, Default)]
 struct State {
     /// Nodes with a session on this manager.
-    sessions: BTreeMap<Id, Session>,
+    sessions: BTreeMap<Id, mpsc::Sender<LogRequest>>,
     /// Requests whose node has not connected yet.
     pending: BTreeMap<u64, Pending>,
     last_request: u64,
@@ -48,12 +47,6 @@ struct Pending {
     node: Id,
     tasks: BTreeSet<Id>,
     query: mpsc::Sender<LogEvent>,
-}
-
-#[derive(Debug)]
-struct Session {
-    format: Format,
-    requests: mpsc::Sender<LogRequest>,
 }
 
 impl Default for LogBroker {
@@ -67,17 +60,16 @@ impl Default for LogBroker {
 
 impl LogBroker {
     /// Registers a node's session; returns the requests to send on it.
-    pub(super) fn register(&self, node: Id, format: Format) -> mpsc::Receiver<LogRequest> {
+    pub(super) fn register(&self, node: Id) -> mpsc::Receiver<LogRequest> {
         let (requests, queue) = mpsc::channel(QUEUE);
-        let session = Session { format, requests };
-        self.state().sessions.insert(node, session);
+        self.state().sessions.insert(node, requests);
         queue
     }
 
     /// Removes a closed session, and fails the requests that the node may not have received.
     pub(super) fn unregister(&self, node: Id) {
         let mut state = self.state();
-        state.sessions.retain(|_, it| !it.requests.is_closed());
+        state.sessions.retain(|_, requests| !requests.is_closed());
         state.pending.retain(|_, it| it.node != node);
     }
 
@@ -133,11 +125,11 @@ impl LogBroker {
         }
     }
 
-    /// Whether the node has a session, and a release that sends logs.
+    /// Whether the node has a session.
     fn is_reachable(&self, node: Id) -> bool {
         let state = self.state();
         let session = state.sessions.get(&node);
-        session.is_some_and(|it| it.format >= LOGS_SINCE && !it.requests.is_closed())
+        session.is_some_and(|requests| !requests.is_closed())
     }
 
     /// Sends a request to a node, and numbers it. An unreachable node yields [`LogEvent::Missing`].
@@ -148,8 +140,7 @@ impl LogBroker {
         request.id = state.last_request;
         let (id, tasks) = (request.id, request.tasks.clone());
         let reason = match state.sessions.get(&node) {
-            Some(session) if session.format < LOGS_SINCE => "it runs an earlier release of netd",
-            Some(session) if session.requests.try_send(request).is_ok() => {
+            Some(requests) if requests.try_send(request).is_ok() => {
                 state.pending.insert(
                     id,
                     Pending {

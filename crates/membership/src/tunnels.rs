@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use formats::Format;
 use model::Id;
-use rpc::{TUNNELS_SINCE, Tls, Tunnel};
+use rpc::{Tls, Tunnel};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -32,12 +31,10 @@ struct State {
 }
 
 impl TunnelBroker {
-    /// Registers a node's session; returns the requests to send on it. Nodes of earlier releases get none.
-    pub(super) fn register(&self, node: Id, format: Format) -> mpsc::Receiver<u64> {
+    /// Registers a node's session; returns the requests to send on it.
+    pub(super) fn register(&self, node: Id) -> mpsc::Receiver<u64> {
         let (requests, queue) = mpsc::channel(QUEUE);
-        if format >= TUNNELS_SINCE {
-            self.state().sessions.insert(node, requests);
-        }
+        self.state().sessions.insert(node, requests);
         queue
     }
 

@@ -23,13 +23,10 @@ use crate::{leadership, network, pre_vote};
 
 /// How long members grant no vote after a message of a leader.
 pub(crate) const VOTE_LEASE: Duration = Duration::from_millis(200);
-/// How long a leader may be silent until others ask for votes, if its process may still run. Members of releases before 0.5 grant no
-/// vote earlier, either.
+/// How long a leader may be silent until others ask for votes, if its process may still run.
 pub(crate) const LEASE: Duration = Duration::from_millis(600);
 /// Time between two messages of a leader.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
-/// The first format in which all members have [`VOTE_LEASE`].
-const SHORT_LEASE_SINCE: Format = Format::new(5);
 /// Minimum of the random part of the timeout; the maximum is twice as long.
 const SPREAD: Duration = Duration::from_millis(300);
 
@@ -83,7 +80,7 @@ pub(crate) async fn run(
                     return;
                 }
                 let term = *refused.borrow_and_update();
-                let probe = probe_leader(&raft, (&*transport, write_format.format()));
+                let probe = probe_leader(&raft, (&*transport, write_format.spoken()));
                 let probed = time::timeout(PROBE_DELAY, probe).await;
                 if probed == Ok(LeaderProbe::Leads) {
                     timeout = LEASE + spread();
@@ -98,7 +95,7 @@ pub(crate) async fn run(
                 }
                 timeout = spread();
             }
-            still_leads = leader_timeout(&raft, (&*transport, write_format.format()), (timeout, &durable)) => {
+            still_leads = leader_timeout(&raft, (&*transport, write_format.spoken()), (timeout, &durable)) => {
                 if still_leads {
                     timeout = LEASE + spread();
                     continue;
@@ -154,12 +151,8 @@ async fn leader_timeout(
     let limit = match probed {
         LeaderProbe::Leads => return true,
         LeaderProbe::Ended(place) => {
-            let lease = if transport.1 >= SHORT_LEASE_SINCE {
-                // The others may have heard from the leader one heartbeat later.
-                VOTE_LEASE + HEARTBEAT
-            } else {
-                LEASE
-            };
+            // The others may have heard from the leader one heartbeat later.
+            let lease = VOTE_LEASE + HEARTBEAT;
             lease + CANDIDATE_INTERVAL * place + disk_delay(durable.write_time())
         }
         LeaderProbe::NoAnswer => timeout,

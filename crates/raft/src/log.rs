@@ -288,7 +288,7 @@ impl Log {
 
     fn ask(&self, member: &Member, request: Request) -> PendingRequest {
         network::ask(
-            (&*self.transport, self.write_format.format()),
+            (&*self.transport, self.write_format.spoken()),
             member,
             request,
         )

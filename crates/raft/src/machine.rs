@@ -110,6 +110,7 @@ impl Machine {
         membership: Membership,
         change: impl FnOnce(&State) -> Option<Transaction>,
     ) -> Result<(), DiskError> {
+        self.state.raise_to_floor();
         if let Some(transaction) = change(&self.state) {
             let applied = self.state.apply(transaction, at.index);
             applied.expect("it was made for this state");

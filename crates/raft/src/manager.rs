@@ -12,7 +12,7 @@ use control::command::CommandError;
 use control::{
     Assignment, Description, Draft, Faults, GossipState, Origin, Refusal, State, TaskStatus, Time,
 };
-use formats::Unknown;
+use formats::{Format, Unknown};
 use model::Id;
 use tokio::sync::{mpsc, watch};
 
@@ -20,7 +20,7 @@ use crate::backup::Backup;
 use crate::events::StateEvents;
 use crate::leader;
 use crate::leadership::Leadership;
-use crate::log::{Log, ProposeError, Unavailable};
+use crate::log::{Log, ProposeError, Unavailable, within_timeout};
 
 /// Capacity of the queue of reports while a decision is written to the log.
 const QUEUE: usize = 4096;
@@ -95,8 +95,19 @@ impl Manager {
     pub async fn latest(&self) -> Result<State, Unavailable> {
         if !self.allows_stale {
             self.log.barrier().await?;
+            self.wait_for_floor().await?;
         }
         Ok(self.state())
+    }
+
+    /// Waits until the leader has raised older data to the oldest format that commands know.
+    async fn wait_for_floor(&self) -> Result<(), Unavailable> {
+        let mut committed = self.log.state();
+        within_timeout(async {
+            let raised = committed.wait_for(|now| now.state.format() >= Format::FLOOR);
+            raised.await.map(drop).map_err(|_| Unavailable::Closed)
+        })
+        .await
     }
 
     /// A backup of the latest state.
@@ -220,6 +231,7 @@ impl Manager {
         &self,
         mut command: impl FnMut(&mut Draft) -> Result<T, CommandError>,
     ) -> Result<T, NotDone> {
+        self.wait_for_floor().await?;
         let mut refusal = None;
         let mut is_behind = true;
         for _ in 0..MAX_ATTEMPTS {

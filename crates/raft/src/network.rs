@@ -87,7 +87,7 @@ struct NoAnswer;
 impl MemberClient {
     fn ask(&self, request: Request) -> PendingRequest {
         ask(
-            (&*self.transport, self.write_format.format()),
+            (&*self.transport, self.write_format.spoken()),
             &self.to,
             request,
         )
@@ -169,7 +169,7 @@ impl RaftNetwork<Types> for MemberClient {
             |request: &PendingRequest| last.is_some() || request.since.elapsed() < HEARTBEAT;
         let same = under_way.take();
         let same = same.filter(|(before, request)| *before == sent && is_usable(request));
-        let member = (&*self.transport, self.write_format.format());
+        let member = (&*self.transport, self.write_format.spoken());
         let send = || ask(member, &self.to, Request::Append(request.into()));
         let (_, request) = under_way.insert(same.unwrap_or_else(|| (sent, send())));
         let answer: Answered<AppendAnswer> = request.answered().await;

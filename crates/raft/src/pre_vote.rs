@@ -15,12 +15,9 @@ use crate::poll::Poll;
 use crate::transport::Transport;
 use crate::wire::{Raft, Request};
 
-/// The first format with [`Request::PreVote`].
-const SINCE: Format = Format::new(6);
-
 /// Whether this member may become a candidate.
 pub(crate) async fn is_granted(raft: &Raft, transport: (&dyn Transport, Format)) -> bool {
-    transport.1 < SINCE || ask(raft, transport, || Request::PreVote, |it| it == Some(true)).await
+    ask(raft, transport, || Request::PreVote, |it| it == Some(true)).await
 }
 
 /// Whether a quorum answers at all. This also opens connections, which between distant members takes longer than a vote.

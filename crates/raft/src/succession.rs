@@ -12,7 +12,7 @@ use crate::log::Log;
 use crate::poll::Poll;
 use crate::wire::Request;
 
-/// Longest wait. An election takes 0.3 s, and up to 1.2 s with managers of earlier releases.
+/// Longest wait. An election takes 0.3 s.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two rounds of requests.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -33,7 +33,7 @@ impl Log {
 
     /// Whether the other voters may be a quorum, and none of them leads.
     async fn is_election_pending(&self) -> bool {
-        let transport = (&*self.transport, self.write_format.format());
+        let transport = (&*self.transport, self.write_format.spoken());
         // Every release answers this, and only a leader with an index.
         let mut poll = Poll::<Option<u64>>::start(&self.raft, transport, || Request::ReadIndex);
         let deadline = Instant::now() + ANSWER_TIMEOUT;

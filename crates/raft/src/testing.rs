@@ -164,6 +164,7 @@ impl Cluster {
 
 impl Transport for Link {
     fn send(&self, to: &Member, format: Format, request: Vec<u8>) -> Answer {
+        assert!(format >= Format::FLOOR, "managers refuse format {format}");
         let Some(places) = self.places.upgrade() else {
             return Box::pin(async { Err(Unreachable::Refused) });
         };

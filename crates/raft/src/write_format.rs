@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use formats::Format;
 
-/// Format of data on this manager's disk and in its messages to other managers. Clones share it.
+/// Format of data on this manager's disk. Clones share it.
 ///
 /// It is raised by the entry that raises the cluster's format, as soon as that is in this manager's log, and by
 /// snapshots of a cluster with a higher format.
@@ -19,6 +19,12 @@ impl WriteFormat {
 
     pub(crate) fn format(&self) -> Format {
         Format::new(self.0.load(Ordering::Acquire))
+    }
+
+    /// Format of messages to other managers. Files of an older format stay in it until a leader raises it, so that a
+    /// manager without a quorum can go back to its release.
+    pub(crate) fn spoken(&self) -> Format {
+        self.format().max(Format::FLOOR)
     }
 
     pub(crate) fn raise(&self, format: Format) {

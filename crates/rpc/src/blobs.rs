@@ -6,7 +6,6 @@
 //! ```
 
 use bytes::Bytes;
-use formats::Format;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -18,11 +17,6 @@ use crate::server::Services;
 use crate::service::Service;
 use crate::session::{MessageReceiver, MessageSender, NODE_TIMEOUT, Session};
 use crate::tls::Tls;
-
-/// The first format with these messages.
-pub const BLOBS_SINCE: Format = Format::new(3);
-/// The first format with [`BlobQuery::Lease`].
-const LEASES_SINCE: Format = Format::new(6);
 
 /// What a node looks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,18 +68,14 @@ pub(crate) enum BlobPurpose {
 /// Asks the leader for something that another node may have.
 ///
 /// # Errors
-/// When the leader is unreachable, or runs an earlier release.
+/// When the leader is unreachable.
 pub async fn query_blob(
     address: &str,
     tls: &Tls,
     query: BlobQuery,
 ) -> Result<MessageReceiver<BlobPart>, Error> {
-    let since = match query {
-        BlobQuery::Lease(_) => LEASES_SINCE,
-        BlobQuery::Name { .. } | BlobQuery::Content(_) => BLOBS_SINCE,
-    };
-    let (manager, service) = ((address, tls), (Service::Blobs, since));
-    let session = Session::relayed(manager, service, &BlobPurpose::Query(query)).await?;
+    let session =
+        Session::relayed((address, tls), Service::Blobs, &BlobPurpose::Query(query)).await?;
     Ok(session.receiver)
 }
 
@@ -98,8 +88,12 @@ pub async fn deliver_blob(
     tls: &Tls,
     request: u64,
 ) -> Result<MessageSender<BlobPart>, Error> {
-    let (manager, service) = ((address, tls), (Service::Blobs, BLOBS_SINCE));
-    let session = Session::relayed(manager, service, &BlobPurpose::Deliver(request)).await?;
+    let session = Session::relayed(
+        (address, tls),
+        Service::Blobs,
+        &BlobPurpose::Deliver(request),
+    )
+    .await?;
     Ok(session.sender)
 }
 

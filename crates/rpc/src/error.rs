@@ -3,6 +3,7 @@
 use std::io;
 
 use control::ca::BadToken;
+use formats::Format;
 use rustls::{AlertDescription, CertificateError};
 use serde::{Deserialize, Serialize};
 use tokio::time::error::Elapsed;
@@ -23,12 +24,12 @@ pub enum Error {
         "certificate has expired or is not valid yet: check that the clocks of both nodes are right"
     )]
     Expired,
-    /// The other node does not have the service, or only in another format.
-    #[error("no format that both nodes know: one of them runs too old a release of netd")]
+    /// The releases of the two nodes are too far apart, or one is too old for the cluster's format.
+    #[error(
+        "no format that both nodes know: upgrade the older one; on a cluster with releases before {floor}, install {floor} first",
+        floor = Format::FLOOR_RELEASE
+    )]
     Version,
-    /// The cluster's format cannot express the availability of a joining node. The node has not joined.
-    #[error("--availability needs every node of the cluster to run a newer release of netd")]
-    Availability,
     /// The other node has refused.
     #[error(transparent)]
     Denied(#[from] Denied),

@@ -116,6 +116,7 @@ impl FrameReader {
 }
 
 impl FrameWriter {
+    #[cfg(test)]
     pub(crate) const fn format(&self) -> Format {
         self.format
     }

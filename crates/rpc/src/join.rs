@@ -19,9 +19,6 @@ use crate::tls::{self, Stream, Tls};
 /// Timeout for a certificate: the manager first commits the node to the log.
 const ISSUING: Duration = Duration::from_secs(10);
 
-/// The first format in which a joining node states its availability.
-const AVAILABILITY_SINCE: Format = Format::new(6);
-
 /// The node that requests a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applicant {
@@ -35,16 +32,13 @@ pub enum Applicant {
 /// the token.
 ///
 /// # Errors
-/// When the token is invalid, the manager is unreachable, or the cluster's format has no `availability`.
+/// When the token is invalid, or the manager is unreachable.
 pub async fn join(
     address: &str,
     token: &JoinToken,
     availability: Availability,
 ) -> Result<Credentials, Error> {
     let (root, connection) = open_by_token(address, token).await?;
-    if availability != Availability::Active && connection.1.format() < AVAILABILITY_SINCE {
-        return Err(Error::Availability);
-    }
     let key = Key::generate();
     let chain = ask(connection, Some((token.secret.clone(), availability)), &key).await?;
     Credentials::new(root, chain, key).map_err(|_| Error::Malformed)
@@ -63,7 +57,7 @@ async fn open_by_token(
     address: &str,
     token: &JoinToken,
 ) -> Result<(Vec<u8>, (FrameReader, FrameWriter)), Error> {
-    let service = (Service::Certificate, Format::known());
+    let service = (Service::Certificate, Format::spoken());
     let opening = async {
         let stream = dial(address, &tls::joining(token.digest), service).await?;
         let root = root(&stream, token).ok_or(Error::Fingerprint)?;
@@ -77,7 +71,7 @@ async fn open_by_token(
 /// # Errors
 /// When the node was removed, or the manager is unreachable.
 pub async fn renew(address: &str, tls: &Tls, present: &Credentials) -> Result<Credentials, Error> {
-    let service = (Service::Certificate, Format::known());
+    let service = (Service::Certificate, Format::spoken());
     let connection = open(address, &tls.current(), service).await?;
     let key = Key::generate();
     let chain = ask(connection, None, &key).await?;

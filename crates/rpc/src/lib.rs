@@ -44,7 +44,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 
-pub use blobs::{BLOBS_SINCE, BlobPart, BlobQuery, BlobRequest, deliver_blob, query_blob};
+pub use blobs::{BlobPart, BlobQuery, BlobRequest, deliver_blob, query_blob};
 pub use certificate::{BadCertificate, Certificate, Identity, digest, subject, subject_key_id};
 pub use credentials::{BadCredentials, Chain, Credentials, Key, pem, read_pem};
 pub use error::{Denied, Error};
@@ -56,12 +56,10 @@ pub use message::Message;
 pub use root_ca::{BadRequest, BadRootCa, RootCa};
 pub use server::{Services, serve};
 pub use session::{
-    ATTACH_SINCE, FromManager, FromNode, GossipKeys, HEARTBEAT, MessageReceiver, MessageSender,
-    Session, heartbeats, session,
+    FromManager, FromNode, GossipKeys, HEARTBEAT, MessageReceiver, MessageSender, Session,
+    heartbeats, session,
 };
-pub use task_logs::{
-    LOGS_SINCE, LogEvent, LogLine, LogQuery, LogRequest, LogSource, deliver_logs, query_logs,
-};
+pub use task_logs::{LogEvent, LogLine, LogQuery, LogRequest, LogSource, deliver_logs, query_logs};
 pub use tls::Tls;
-pub use tunnel::{TUNNELS_SINCE, Tunnel, TunnelPart, accept_tunnel, open_api, open_tunnel};
+pub use tunnel::{Tunnel, TunnelPart, accept_tunnel, open_api, open_tunnel};
 pub use volumes::{Pass, VolumeClient, VolumeOffer, VolumeRequest, pull_volume};

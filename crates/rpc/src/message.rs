@@ -79,7 +79,7 @@ pub(crate) struct Application {
     pub(crate) secret: Option<JoinSecret>,
     /// Certificate signing request (PKCS #10).
     pub(crate) request: Vec<u8>,
-    /// Of a joining node, since format 6.
+    /// Of a joining node.
     #[serde(default)]
     pub(crate) availability: Availability,
 }

@@ -1,5 +1,6 @@
 //! Server of a manager for other nodes.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +36,8 @@ use crate::tunnel::{self, Tunnel};
 const IDLE: Duration = Duration::from_secs(60);
 /// Delay after a failed accept(2): the process may have too many open files until other connections end.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Most addresses that are logged for a wrong release. Such clients have not shown a certificate.
+const MAX_REFUSED: usize = 1024;
 
 /// Answers of a manager. The server has checked the permissions of each client.
 pub trait Services: Send + Sync + 'static {
@@ -132,6 +135,8 @@ pub trait Services: Send + Sync + 'static {
 pub async fn serve(listener: TcpListener, tls: Tls, services: Arc<impl Services>) {
     let mut connections = JoinSet::new();
     let quotas = Quotas::default();
+    // A node with a wrong release keeps trying, but is logged once.
+    let mut refused = BTreeSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => match accepted {
@@ -140,9 +145,10 @@ pub async fn serve(listener: TcpListener, tls: Tls, services: Arc<impl Services>
                     let quotas = quotas.clone();
                     connections.spawn(async move {
                         let ended = handle_connection(tcp, from.ip(), &current, &quotas, &*services).await;
-                        if let Err(error) = ended {
+                        if let Err(error) = &ended {
                             debug!(%from, %error, "a connection was closed");
                         }
+                        matches!(ended, Err(Error::Version)).then_some(from.ip().to_canonical())
                     });
                 }
                 Err(error) => {
@@ -150,7 +156,11 @@ pub async fn serve(listener: TcpListener, tls: Tls, services: Arc<impl Services>
                     sleep(PAUSE).await;
                 }
             },
-            Some(_) = connections.join_next() => {}
+            Some(ended) = connections.join_next() => {
+                if let Ok(Some(from)) = ended && refused.len() < MAX_REFUSED && refused.insert(from) {
+                    warn!(%from, error = %Error::Version, "a node is refused");
+                }
+            }
         }
     }
 }

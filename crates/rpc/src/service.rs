@@ -5,7 +5,7 @@ use model::spec::Role;
 
 use crate::error::Denied;
 
-/// Service of a connection. ALPN (RFC 7301) negotiates it with the format of all messages: `netd-session/2`.
+/// Service of a connection. ALPN (RFC 7301) negotiates it with the format of all messages: `netd-session/10`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Service {
     /// Joining nodes request their first certificate, others the next one: one request, one answer.
@@ -25,7 +25,7 @@ pub(crate) enum Service {
 }
 
 impl Service {
-    const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Certificate,
         Self::Log,
         Self::Session,
@@ -67,7 +67,7 @@ impl Service {
     pub(crate) fn names(cluster: Format) -> Vec<Vec<u8>> {
         let names = Self::ALL.into_iter().flat_map(|service| {
             let allowed = move |it: &Format| *it >= cluster || service == Self::Log;
-            let formats = Format::known().filter(allowed);
+            let formats = Format::spoken().filter(allowed);
             formats.map(move |format| service.name(format))
         });
         names.collect()
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn protocol_names_are_read_as_they_are_written() {
         let names = Service::names(Format::FIRST);
-        assert!(names.contains(&b"netd-session/1".to_vec()));
+        assert!(names.contains(&b"netd-session/10".to_vec()));
         for name in names {
             let (service, format) = Service::of(&name).unwrap();
             assert_eq!(service.name(format), name);

@@ -30,9 +30,6 @@ pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for a manager's answer to a heartbeat: after that another manager may be the leader.
 const MANAGER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The first format with [`FromNode::Attach`].
-pub const ATTACH_SINCE: Format = Format::new(4);
-
 /// Messages of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum FromNode {
@@ -167,8 +164,12 @@ pub fn heartbeats() -> Interval {
 /// # Errors
 /// When the manager is unreachable, or does not know this node.
 pub async fn session(address: &str, tls: &Tls) -> Result<Session<FromNode, FromManager>, Error> {
-    let (reader, writer) =
-        open(address, &tls.current(), (Service::Session, Format::known())).await?;
+    let (reader, writer) = open(
+        address,
+        &tls.current(),
+        (Service::Session, Format::spoken()),
+    )
+    .await?;
     Ok(Session::new((reader, writer), MANAGER_TIMEOUT))
 }
 
@@ -188,14 +189,14 @@ impl<S, H> Session<S, H> {
 }
 
 impl<T> Session<T, T> {
-    /// Opens a stream that a manager relays, in a format that is not older than `since`. Its first message is `purpose`.
+    /// Opens a stream that a manager relays. Its first message is `purpose`.
     pub(crate) async fn relayed(
         (address, tls): (&str, &Tls),
-        (service, since): (Service, Format),
+        service: Service,
         purpose: &impl Message,
     ) -> Result<Self, Error> {
-        let formats = Format::known().filter(|format| *format >= since);
-        let (reader, mut writer) = open(address, &tls.current(), (service, formats)).await?;
+        let (reader, mut writer) =
+            open(address, &tls.current(), (service, Format::spoken())).await?;
         writer.send(purpose).await?;
         Ok(Self::new((reader, writer), NODE_TIMEOUT))
     }
@@ -208,12 +209,6 @@ impl<T: Message> MessageSender<T> {
     /// When the connection is closed.
     pub async fn send(&mut self, message: &T) -> Result<(), Error> {
         self.writer.send(message).await
-    }
-
-    /// The format of the messages.
-    #[must_use]
-    pub const fn format(&self) -> Format {
-        self.writer.format()
     }
 }
 

@@ -10,7 +10,6 @@
 
 use std::collections::BTreeSet;
 
-use formats::Format;
 use model::Id;
 use model::spec::Role;
 use serde::{Deserialize, Serialize};
@@ -24,9 +23,6 @@ use crate::server::Services;
 use crate::service::Service;
 use crate::session::{MessageReceiver, MessageSender, NODE_TIMEOUT, Session};
 use crate::tls::Tls;
-
-/// The first format with these messages.
-pub const LOGS_SINCE: Format = Format::new(2);
 
 /// A client's query for logs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,14 +104,14 @@ pub(crate) enum LogPurpose {
 /// Queries logs from the leader.
 ///
 /// # Errors
-/// When the leader is unreachable, or runs an earlier release.
+/// When the leader is unreachable.
 pub async fn query_logs(
     address: &str,
     tls: &Tls,
     query: LogQuery,
 ) -> Result<MessageReceiver<LogEvent>, Error> {
-    let (manager, service) = ((address, tls), (Service::TaskLogs, LOGS_SINCE));
-    let session = Session::relayed(manager, service, &LogPurpose::Query(query)).await?;
+    let session =
+        Session::relayed((address, tls), Service::TaskLogs, &LogPurpose::Query(query)).await?;
     Ok(session.receiver)
 }
 
@@ -128,8 +124,12 @@ pub async fn deliver_logs(
     tls: &Tls,
     request: u64,
 ) -> Result<MessageSender<LogEvent>, Error> {
-    let (manager, service) = ((address, tls), (Service::TaskLogs, LOGS_SINCE));
-    let session = Session::relayed(manager, service, &LogPurpose::Deliver(request)).await?;
+    let session = Session::relayed(
+        (address, tls),
+        Service::TaskLogs,
+        &LogPurpose::Deliver(request),
+    )
+    .await?;
     Ok(session.sender)
 }
 

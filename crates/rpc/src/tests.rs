@@ -213,21 +213,35 @@ async fn a_refused_connection_is_reported_as_such() {
 }
 
 #[tokio::test]
-async fn earlier_formats_are_refused_once_the_cluster_has_the_next() {
-    for format in Format::known() {
+async fn formats_below_the_floor_or_that_of_the_cluster_are_refused() {
+    for format in [Format::new(8), Format::FLOOR, Format::NEWEST] {
         let cluster = Cluster::with_format(1, format);
         let address = cluster.manager("127.77.1.21").await;
         let tls = cluster.tls(7, Role::Manager).current();
-        for offered in Format::known() {
-            match open(&address, &tls, (Service::Session, [offered])).await {
-                Ok((_, writer)) => assert!(offered >= format && writer.format() == offered),
-                Err(Error::Version) => assert!(offered < format, "{offered} in {format}"),
-                Err(error) => panic!("{offered} in {format}: {error:?}"),
+        for service in Service::ALL {
+            let oldest = if service == Service::Log {
+                // A manager that was away learns the new format from the log.
+                Format::FLOOR
+            } else {
+                format.max(Format::FLOOR)
+            };
+            for offered in Format::known() {
+                let case = format!("{service:?} in format {offered}, cluster in {format}");
+                match open(&address, &tls, (service, [offered])).await {
+                    Ok((_, writer)) => {
+                        assert!(offered >= oldest && writer.format() == offered, "{case}")
+                    }
+                    Err(error @ Error::Version) => {
+                        assert!(offered < oldest, "{case}");
+                        assert!(
+                            error.to_string().ends_with("install 0.10.0 first"),
+                            "{error}"
+                        );
+                    }
+                    Err(error) => panic!("{case}: {error:?}"),
+                }
             }
         }
-        // A manager that was away learns the new format from the log.
-        let log = open(&address, &tls, (Service::Log, [Format::FIRST]));
-        log.await.unwrap();
     }
 }
 

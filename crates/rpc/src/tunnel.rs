@@ -24,9 +24,6 @@ use crate::service::Service;
 use crate::session::{MessageReceiver, MessageSender, NODE_TIMEOUT, Session};
 use crate::tls::Tls;
 
-/// The first format with these messages.
-pub const TUNNELS_SINCE: Format = Format::new(5);
-
 /// Time after which a silent end sends an empty part: the other one sees that it is there.
 const KEEPALIVE: Duration = Duration::from_secs(5);
 /// Most bytes of a part.
@@ -58,7 +55,7 @@ pub(crate) enum TunnelPurpose {
 /// Opens a tunnel to a node. Only managers may.
 ///
 /// # Errors
-/// When the leader or the node is unreachable, or runs an earlier release.
+/// When the leader or the node is unreachable.
 pub async fn open_tunnel(address: &str, tls: &Tls, node: Id) -> Result<Tunnel, Error> {
     let mut tunnel = connect(address, tls, &TunnelPurpose::Open(node)).await?;
     // The node answers with an empty part.
@@ -80,16 +77,14 @@ pub async fn accept_tunnel(address: &str, tls: &Tls, request: u64) -> Result<Tun
 /// Opens a tunnel to a manager's API. Every node may; the manager limits its operations.
 ///
 /// # Errors
-/// When the manager is unreachable; [`Error::Version`] when it runs an earlier release.
+/// When the manager is unreachable.
 pub async fn open_api(address: &str, tls: &Tls) -> Result<Tunnel, Error> {
-    let formats = Format::known().filter(|format| *format >= TUNNELS_SINCE);
-    let frames = open(address, &tls.current(), (Service::Api, formats)).await?;
+    let frames = open(address, &tls.current(), (Service::Api, Format::spoken())).await?;
     Ok(Session::new(frames, NODE_TIMEOUT))
 }
 
 async fn connect(address: &str, tls: &Tls, purpose: &TunnelPurpose) -> Result<Tunnel, Error> {
-    let (manager, service) = ((address, tls), (Service::Tunnels, TUNNELS_SINCE));
-    Session::relayed(manager, service, purpose).await
+    Session::relayed((address, tls), Service::Tunnels, purpose).await
 }
 
 /// Serves a connection on a manager.

@@ -11,7 +11,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::VOLUMES_SINCE;
 use formats::Format;
 use model::Id;
 use rustls::ServerConfig;
@@ -87,7 +86,7 @@ pub async fn pull_volume(
     request: &VolumeRequest,
 ) -> Result<Result<Option<(VolumeOffer, Tunnel)>, String>, Error> {
     let mut config = tls.current().client.clone();
-    config.alpn_protocols = formats().map(protocol).collect();
+    config.alpn_protocols = Format::spoken().map(protocol).collect();
     let name = ServerName::try_from(owner.to_string()).map_err(|_| Error::Malformed)?;
     let opening = async {
         let tcp = TcpStream::connect(address).await?;
@@ -109,11 +108,6 @@ pub async fn pull_volume(
     Ok(answer.map(|offer| offer.map(|it| (it, tunnel))))
 }
 
-/// The newest first.
-fn formats() -> impl Iterator<Item = Format> {
-    Format::known().filter(|it| *it >= VOLUMES_SINCE)
-}
-
 /// The name for ALPN.
 fn protocol(format: Format) -> Vec<u8> {
     format!("netd-volume/{format}").into_bytes()
@@ -126,7 +120,7 @@ fn split(stream: Stream, tls: &Tls) -> Result<(Id, (FrameReader, FrameWriter)), 
         return Err(Error::OtherCluster);
     }
     let agreed = stream.get_ref().1.alpn_protocol();
-    let format = formats()
+    let format = Format::spoken()
         .find(|it| Some(&*protocol(*it)) == agreed)
         .ok_or(Error::Version)?;
     let frames = frames::split(stream, format, Service::Tunnels.limit());
@@ -149,7 +143,7 @@ impl VolumeClient {
     pub async fn accept(tcp: TcpStream, tls: &Tls) -> Result<Self, Error> {
         tcp.set_nodelay(true)?;
         let mut config = ServerConfig::clone(&tls.current().server);
-        config.alpn_protocols = formats().map(protocol).collect();
+        config.alpn_protocols = Format::spoken().map(protocol).collect();
         let accepting = TlsAcceptor::from(Arc::new(config)).accept(unbuffered(tcp));
         let stream = Stream::from(timeout(TIMEOUT, accepting).await??);
         let (node, mut frames) = split(stream, tls)?;

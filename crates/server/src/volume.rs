@@ -198,7 +198,7 @@ pub(crate) async fn check_copies(
     Ok(warnings)
 }
 
-/// Refuses an empty twin of a volume that a takeover has left in dockerd. Managers of earlier releases know of none.
+/// Refuses an empty twin of a volume that a takeover has left in dockerd.
 async fn check_unmoved(agent: &ThisNode, mut names: Vec<String>) -> Result<(), Refusal> {
     let is_blank = |it: Volume| {
         it.settings.options.is_empty()

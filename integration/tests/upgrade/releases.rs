@@ -1,4 +1,4 @@
-//! Upgrade of a cluster from an earlier release, node by node and partly back, while clients and
+//! Upgrade of a cluster from the release before, node by node and partly back, while clients and
 //! commands go on.
 
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ use integration::{can_make_labs, command, image, netns, wait};
 
 use crate::cluster::writes::Writes;
 
-/// Directory with a build of each earlier release; `cargo xtask test upgrade` makes them.
+/// Directory with a build of the release before; `cargo xtask test upgrade` makes it.
 const VARIABLE: &str = "NETD_TEST_EARLIER";
 
 const MANAGERS: [&str; 3] = ["n1", "n2", "n3"];
@@ -26,41 +26,18 @@ const MANAGERS: [&str; 3] = ["n1", "n2", "n3"];
 /// Part of each answer of the service on the encrypted network.
 const MARKER: &str = "confidential";
 
-/// An earlier release.
-struct Release {
-    commit: &'static str,
-    version: &'static str,
-    format: u64,
-}
-
-#[test]
-fn rolling_upgrade_from_616c3d2() -> Result<()> {
-    let release = Release {
-        commit: "616c3d2",
-        version: "0.1.0",
-        format: 1,
-    };
-    let Some(mut lab) = release.cluster()? else {
-        return Ok(());
-    };
-    release.upgrade_under_load(&mut lab)?;
-    lab.down()
-}
+/// The commit of the release before.
+const COMMIT: &str = "d960d7fb";
 
 /// With containers of a service on an encrypted network, a standalone container on each node, and a
-/// service whose volume exists on two nodes.
+/// service with a named volume and one that its image declares.
 #[test]
-fn rolling_upgrade_from_e471fd4() -> Result<()> {
-    let release = Release {
-        commit: "e471fd4",
-        version: "0.8.0",
-        format: 7,
-    };
-    let Some(mut lab) = release.cluster()? else {
+fn rolling_upgrade_from_d960d7fb() -> Result<()> {
+    let Some(mut lab) = old_cluster()? else {
         return Ok(());
     };
     start_containers(&lab)?;
-    fork_volume(&lab)?;
+    start_database(&lab)?;
     let namespace = lab.attach("n2", "app", "debug")?.namespace;
     let lookup = ["+short", "@127.0.0.11", "vault", "A"];
     let vip = wait::some(TIMEOUT, "vault has an address", || {
@@ -71,14 +48,18 @@ fn rolling_upgrade_from_e471fd4() -> Result<()> {
     let clients = clients(&namespace, SocketAddr::new(vip, 8080))?;
     let before = containers(&lab)?;
 
-    release.upgrade_under_load(&mut lab)?;
+    upgrade_under_load(&mut lab)?;
 
     stop(clients)?;
     let frames = capture.stop()?;
     ensure!(frames.all > 200 && frames.marked == 0, "{frames:?}");
     let after = containers(&lab)?;
     ensure!(after == before, "{before:?} became {after:?}");
-    node_of_the_task_owns_the_volume(&lab)?;
+    // Both volumes move with their files.
+    let update = "service update --constraint-rm node.hostname==n5 db";
+    lab.netctl("n1", &update.split(' ').collect::<Vec<_>>())?;
+    lab.netctl("n1", &["volume", "move", "rows", "n4"])?;
+    wait_starts(&lab, "n4", "n5\nn4\n")?;
     // The new release ends the containers of the old one, and starts others from its images.
     for node in lab.nodes() {
         lab.netctl(&node, &["container", "rm", "--force", "box"])?;
@@ -100,18 +81,8 @@ fn rolling_upgrade_from_e471fd4() -> Result<()> {
     lab.down()
 }
 
-/// With a named volume, and one that the image declares, which 0.9.0 keeps in the task's directory.
-#[test]
-fn rolling_upgrade_from_704444d5() -> Result<()> {
-    let release = Release {
-        commit: "704444d5",
-        version: "0.9.0",
-        format: 8,
-    };
-    let Some(mut lab) = release.cluster()? else {
-        return Ok(());
-    };
-    start_containers(&lab)?;
+/// Starts a task on n5 that notes each start in the volume of its image, and copies that to `rows`.
+fn start_database(lab: &Lab) -> Result<()> {
     let archive = lab.file("db.tar");
     image::write_with_volume("db:1", &archive, Path::new("/usr/bin/flock"), "/db")?;
     lab.netctl("n1", &["image", "load", &archive.to_string_lossy()])?;
@@ -119,39 +90,7 @@ fn rolling_upgrade_from_704444d5() -> Result<()> {
                   --mount source=rows,target=/data --stop-signal KILL --update-monitor 100ms --image db:1 sh -c";
     let script = "echo $NODE >>/db/starts; cp /db/starts /data/; exec sleep 10000";
     lab.netctl("n1", &create.split(' ').chain([script]).collect::<Vec<_>>())?;
-    wait_starts(&lab, "n5", "n5\n")?;
-    let before = containers(&lab)?;
-
-    release.upgrade_under_load(&mut lab)?;
-
-    let after = containers(&lab)?;
-    ensure!(after == before, "{before:?} became {after:?}");
-    let unnamed = wait::some(TIMEOUT, "the image's volume has an owner", || {
-        let volumes = lab.volumes().ok()?;
-        let mut names = volumes.iter().filter_map(|it| it["Name"].as_str());
-        names.find(|it| it.starts_with("db_db_")).map(str::to_owned)
-    })?;
-    refused(
-        &lab,
-        &format!("volume export {unnamed}"),
-        "from before the upgrade",
-    )?;
-    let update = "service update --constraint-rm node.hostname==n5 db";
-    lab.netctl("n1", &update.split(' ').collect::<Vec<_>>())?;
-    lab.netctl("n1", &["volume", "move", "rows", "n4"])?;
-    wait_starts(&lab, "n4", "n5\nn4\n")?;
-    lab.down()
-}
-
-fn refused(lab: &Lab, line: &str, reason: &str) -> Result<()> {
-    let result = lab.netctl("n2", &line.split(' ').collect::<Vec<_>>());
-    ensure!(
-        result
-            .as_ref()
-            .is_err_and(|it| it.to_string().contains(reason)),
-        "{line}: {result:?}"
-    );
-    Ok(())
+    wait_starts(lab, "n5", "n5\n")
 }
 
 fn start_containers(lab: &Lab) -> Result<()> {
@@ -173,32 +112,6 @@ fn start_containers(lab: &Lab) -> Result<()> {
     lab.wait_tasks("vault", 5)
 }
 
-/// Runs the task of `db` on n4 and then on n5, so that each has a volume `rows`.
-fn fork_volume(lab: &Lab) -> Result<()> {
-    let create = "service create --name db --constraint node.hostname==n4 --env NODE={{.Node.Hostname}} \
-                  --mount source=rows,target=/data --stop-signal KILL --update-monitor 100ms --image shop:1 sh -c";
-    let script = "echo $NODE >>/data/starts; exec sleep 10000";
-    lab.netctl("n1", &create.split(' ').chain([script]).collect::<Vec<_>>())?;
-    wait_starts(lab, "n4", "n4\n")?;
-    let update =
-        "service update --constraint-rm node.hostname==n4 --constraint-add node.hostname==n5 db";
-    lab.netctl("n1", &update.split(' ').collect::<Vec<_>>())?;
-    wait_starts(lab, "n5", "n5\n")
-}
-
-fn node_of_the_task_owns_the_volume(lab: &Lab) -> Result<()> {
-    ensure!(lab.owner("rows")? == "n5", "{:?}", lab.volumes());
-    let volumes = lab.volumes()?;
-    let copies = volumes.iter().filter(|it| it["Name"] == "rows");
-    let nodes: BTreeSet<_> = copies.filter_map(|it| it["Node"].as_str()).collect();
-    ensure!(nodes == BTreeSet::from(["n4", "n5"]), "{volumes:?}");
-    // Only the volume keeps the next task on n5.
-    let update = "service update --force --constraint-rm node.hostname==n5 db";
-    lab.netctl("n1", &update.split(' ').collect::<Vec<_>>())?;
-    wait_starts(lab, "n5", "n5\nn5\n")?;
-    wait_starts(lab, "n4", "n4\n")
-}
-
 fn wait_starts(lab: &Lab, node: &str, expected: &str) -> Result<()> {
     let starts = || fs::read_to_string(lab.volume_files(node, "rows").join("starts"));
     let what = format!("the volume on {node} has {expected:?}");
@@ -215,87 +128,69 @@ fn containers(lab: &Lab) -> Result<Vec<String>> {
     lab.nodes().iter().map(describe).collect()
 }
 
-impl Release {
-    fn netd(&self) -> Option<PathBuf> {
-        let builds = env::var_os(VARIABLE)?;
-        let build = Path::new(&builds).join(self.commit);
-        Some(build.join("target/debug/netd")).filter(|it| it.is_file())
-    }
+fn old_netd() -> Option<PathBuf> {
+    let builds = env::var_os(VARIABLE)?;
+    let build = Path::new(&builds).join(COMMIT);
+    Some(build.join("target/debug/netd")).filter(|it| it.is_file())
+}
 
-    /// Three managers and two workers of this release; `None` if the test is skipped.
-    fn cluster(&self) -> Result<Option<Lab>> {
-        if self.netd().is_none() {
-            let reason = "needs the programs of an earlier release: `cargo xtask test upgrade`";
-            integration::report_skip(reason);
-            return Ok(None);
-        }
-        let spec = Spec::new(&Spec::unique_name("releases"), 5).with_managers(3);
-        let start = || Lab::started_by(spec, self.netd());
-        can_make_labs().then(start).transpose()
+/// Three managers and two workers of the release before; `None` if the test is skipped.
+fn old_cluster() -> Result<Option<Lab>> {
+    if old_netd().is_none() {
+        let reason = "needs the programs of an earlier release: `cargo xtask test upgrade`";
+        integration::report_skip(reason);
+        return Ok(None);
     }
+    let spec = Spec::new(&Spec::unique_name("releases"), 5).with_managers(3);
+    let start = || Lab::started_by(spec, old_netd());
+    can_make_labs().then(start).transpose()
+}
 
-    /// Checks that the upgrade fails no request, replaces no task and loses no write.
-    fn upgrade_under_load(&self, lab: &mut Lab) -> Result<()> {
-        lab.serve_web(6, &[])?;
-        lab.wait_tasks("web", 6)?;
-        let tasks = running_tasks(lab)?;
-        let published = SocketAddr::new(lab.vtep("n5")?, 8080);
-        let clients = clients(&lab.namespace("client"), published)?;
-        let writes = Writes::during(lab, &MANAGERS, |lab| self.upgrade(lab))?;
-        stop(clients)?;
-        let now = running_tasks(lab)?;
-        let history = || lab.netctl("n2", &["service", "ps", "web"]);
-        ensure!(now == tasks, "tasks were replaced: {}", history()?);
-        // After this read, the manager's own copy is current.
-        lab.netctl("n2", &["secret", "ls"])?;
-        writes.check(lab, "n2")
-    }
+/// Checks that the upgrade fails no request, replaces no task and loses no write.
+fn upgrade_under_load(lab: &mut Lab) -> Result<()> {
+    lab.serve_web(6, &[])?;
+    lab.wait_tasks("web", 6)?;
+    let tasks = running_tasks(lab)?;
+    let published = SocketAddr::new(lab.vtep("n5")?, 8080);
+    let clients = clients(&lab.namespace("client"), published)?;
+    let writes = Writes::during(lab, &MANAGERS, upgrade)?;
+    stop(clients)?;
+    let now = running_tasks(lab)?;
+    let history = || lab.netctl("n2", &["service", "ps", "web"]);
+    ensure!(now == tasks, "tasks were replaced: {}", history()?);
+    // After this read, the manager's own copy is current.
+    lab.netctl("n2", &["secret", "ls"])?;
+    writes.check(lab, "n2")
+}
 
-    /// Upgrades all nodes, and two of them back in between.
-    fn upgrade(&self, lab: &mut Lab) -> Result<()> {
-        let old = self.netd();
-        let steps = [
-            ("n4", &None),
-            ("n2", &None),
-            ("n1", &None),
-            ("n1", &old),
-            ("n4", &old),
-            ("n4", &None),
-            ("n1", &None),
-            ("n5", &None),
-        ];
-        let mut rolled_back = BTreeSet::new();
-        for (node, netd) in steps {
-            // Earlier releases do not exit while they replace the tunnel process, which can take 10 s.
-            if rolled_back.remove(node) {
-                lab.kill(node)?;
-            } else {
-                lab.stop(node)?;
-            }
-            rolled_back.extend(netd.as_ref().map(|_| node));
-            start(lab, node, netd).with_context(|| format!("start {node} as {netd:?}"))?;
-            let format = format(lab, "n2")?;
-            ensure!(format.is_none_or(|it| it == self.format), "raised early");
-        }
-        let newest = u64::from(Format::NEWEST.number());
-        let inspected = lab.netctl("n2", &["cluster", "inspect"])?;
-        let is_named = inspected.contains(&format!("n3 ({})", self.version));
-        ensure!(is_named || newest == self.format, "{inspected}");
-        if self.format == 8 {
-            for line in [
-                "service update --force db",
-                "node update --availability drain n5",
-            ] {
-                refused(lab, line, "without its files at /db")?;
-            }
-        }
-        lab.stop("n3")?;
-        start(lab, "n3", &None)?;
-        wait::until(Duration::from_secs(20), "the format is raised", || {
-            let is_raised = |node: &&str| format(lab, node).is_ok_and(|it| it == Some(newest));
-            MANAGERS.iter().all(is_raised)
-        })
+/// Upgrades all nodes, and two of them back in between.
+fn upgrade(lab: &mut Lab) -> Result<()> {
+    let old = old_netd();
+    let steps = [
+        ("n4", &None),
+        ("n2", &None),
+        ("n1", &None),
+        ("n1", &old),
+        ("n4", &old),
+        ("n4", &None),
+        ("n1", &None),
+        ("n5", &None),
+    ];
+    let [floor, newest] = [Format::FLOOR, Format::NEWEST].map(|known| u64::from(known.number()));
+    for (node, netd) in steps {
+        lab.stop(node)?;
+        start(lab, node, netd).with_context(|| format!("start {node} as {netd:?}"))?;
+        ensure!(format(lab, "n2")? == floor, "raised early");
     }
+    let inspected = lab.netctl("n2", &["cluster", "inspect"])?;
+    let last = format!("n3 ({})", Format::FLOOR_RELEASE);
+    ensure!(inspected.contains(&last), "{inspected}");
+    lab.stop("n3")?;
+    start(lab, "n3", &None)?;
+    wait::until(Duration::from_secs(20), "the format is raised", || {
+        let is_raised = |node: &&str| format(lab, node).is_ok_and(|format| format == newest);
+        MANAGERS.iter().all(is_raised)
+    })
 }
 
 /// Starts a client with new connections, and one that keeps its connections.
@@ -332,10 +227,12 @@ fn start(lab: &mut Lab, node: &str, netd: &Option<PathBuf>) -> Result<()> {
     lab.wait_managers(3)
 }
 
-/// The format of a manager's cluster; `None` if its release does not say.
-fn format(lab: &Lab, node: &str) -> Result<Option<u64>> {
+/// The format of a manager's cluster.
+pub(super) fn format(lab: &Lab, node: &str) -> Result<u64> {
     let membership = lab.ask(node, "cluster")?;
-    Ok(membership["Cluster"]["Format"].as_u64())
+    membership["Cluster"]["Format"]
+        .as_u64()
+        .with_context(|| format!("no format in {membership}"))
 }
 
 fn running_tasks(lab: &Lab) -> Result<BTreeSet<String>> {

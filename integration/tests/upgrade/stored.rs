@@ -1,9 +1,10 @@
-//! Today's netd on the files of the first release. `616c3d2/` has those of a throwaway cluster with two managers and a
-//! worker, whose certificates are valid until 2036, and its services as that release showed them.
+//! Today's netd on the files of earlier releases. Each directory has those of a throwaway cluster with two managers and a
+//! worker, whose certificates are valid until 2036. `616c3d2/` also has its services as that release showed them.
 
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
+use formats::Format;
 use integration::lab::{Lab, Mode, Spec, TIMEOUT};
 use integration::{binaries, can_make_labs, command, wait};
 use serde_json::Value;
@@ -73,6 +74,55 @@ fn cluster_of_the_first_release_opens_complete() -> Result<()> {
         "n1",
         &["node", "update", "--label-add", "after=upgrade", "n3"],
     )?;
+    lab.down()
+}
+
+/// Both clusters have the stack `shop`, with a secret, a config, an encrypted network and a volume on n3. Format 7 has no
+/// record of that volume. That of 0.9.0 also has the stack `blog`, whose volume was moved. They share one lab's name, so
+/// they cannot run side by side.
+#[test]
+fn clusters_of_formats_7_and_8_open_with_their_volumes() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let shop = [
+        (8080, "/run/secrets/pass", "hunter2"),
+        (8080, "/etc/app.conf", "two=2"),
+        (8081, "/data/row", "kept"),
+    ];
+    open_stacks("e471fd4", &shop).context("0.8.0")?;
+    let blog = [
+        (8083, "/run/secrets/pass", "second"),
+        (8083, "/pages/row", "moved"),
+    ];
+    open_stacks("704444d5", &[&shop[..], &blog].concat()).context("0.9.0")
+}
+
+/// Starts all nodes on the files of a commit. Its services answer a request with the file that it names.
+fn open_stacks(commit: &str, files: &[(u16, &str, &str)]) -> Result<()> {
+    let mut lab = Lab::up(Spec {
+        mode: Mode::Cluster { managers: 2 },
+        ..Spec::new("fy", 3)
+    })?;
+    let archive = format!(
+        "{}/tests/upgrade/{commit}/state.tar.gz",
+        env!("CARGO_MANIFEST_DIR")
+    );
+    let directory = lab.file("").display().to_string();
+    command::run("tar", &["-C", &directory, "-xzf", &archive])?;
+    lab.start_all()?;
+    for (port, path, content) in files {
+        let url = format!("http://{}:{port}{path}", lab.underlay().node(1)[0]);
+        let answer = wait::some(TIMEOUT, &format!("{url} answers"), || {
+            command::run_inside(&lab.namespace("client"), "curl", &["-sfm2", &url]).ok()
+        })?;
+        ensure!(answer == *content, "{url}: {answer}");
+    }
+    ensure!(lab.owner("shop_data")? == "n3", "{:?}", lab.volumes());
+    wait::until(TIMEOUT, "the format is the newest", || {
+        let format = super::releases::format(&lab, "n2");
+        format.is_ok_and(|format| format == u64::from(Format::NEWEST.number()))
+    })?;
     lab.down()
 }
 

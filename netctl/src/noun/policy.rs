@@ -114,10 +114,7 @@ pub(crate) fn describe(suggestion: &PolicySuggestion, stack: Option<&str>) -> Ve
     let version = "# For `docker stack deploy`, add the `version` of the stack's file.".to_owned();
     let prefix = stack.map(|it| format!("{it}_")).unwrap_or_default();
     let services = suggestion.services.iter().flat_map(|it| {
-        // A manager before 0.10.0 has only warnings for gaps.
-        let is_complete =
-            it.gaps.is_empty() && (it.observed_seconds.is_some() || suggestion.warnings.is_empty());
-        let mode = if is_complete {
+        let mode = if it.gaps.is_empty() {
             "enforce"
         } else {
             "audit # rules may be missing; a change of the rules begins a new audit"

@@ -161,7 +161,6 @@ async fn alter(client: &Client, verb: AlterVerb, out: &mut impl Write) -> Result
                 if after.cgroup != before.cgroup {
                     warn(&client.update_container(name, &after).await?.warnings);
                 } else if after != before {
-                    // Earlier releases know only this request.
                     client.limit_container(name, &after.resources).await?;
                 }
                 if let Some((policy, max)) = it.restart {

@@ -18,9 +18,6 @@ use crate::failure::Failure;
 use crate::judge::Goal;
 use crate::noun::service::describe;
 
-/// First format in which all managers notice that `ServiceSpec::docker` is outdated.
-const OUTDATED_FORM_SINCE: u16 = 8;
-
 pub(super) async fn execute(
     client: &Client,
     verb: ServiceVerb,
@@ -146,11 +143,6 @@ async fn update(client: &Client, update: &Update) -> Result<(String, bool), Clie
         warnings.clear();
         let service = client.service(&update.name).await?;
         let (version, mut spec) = (service.version, service.spec);
-        if spec.docker.is_some() {
-            let cluster = client.membership().await?.cluster;
-            spec.docker
-                .take_if(|_| cluster.is_some_and(|it| it.format < OUTDATED_FORM_SINCE));
-        }
         let before = spec.task.container.as_ref().map(|it| it.image.clone());
         let (mut options, mode) = (update.clone(), spec.mode);
         options.allocated = service.ports;

@@ -154,7 +154,7 @@ async fn deploy(
                 check_files(&project, wanted)?;
             }
             let (mut plan, before) = Plan::load(client, &project, wanted, console).await?;
-            plan.hold(hold.id.clone())?;
+            plan.hold(hold.id.clone());
             let report = prepare(
                 client,
                 (&mut plan, &before),
@@ -307,7 +307,7 @@ async fn roll_back(
     }
     let before = Snapshot::read(client, &name).await?;
     let report = client
-        .roll_back_stack(&name, hold.clone(), waiting.force)
+        .roll_back_stack(&name, Some(hold.clone()), waiting.force)
         .await?;
     let failures = report.failures.clone();
     console.record(report);

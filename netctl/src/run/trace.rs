@@ -37,7 +37,7 @@ async fn follow(
     if trace.next.is_some() {
         if others.is_empty() {
             match first.cluster_trace(&question).await {
-                // Not a manager, or one before 0.9.0.
+                // Not a manager.
                 Err(error) if matches!(error.status(), Some(404 | 503)) => {}
                 answer => return Ok(answer?),
             }

@@ -31,7 +31,7 @@ struct Node {
     session: Option<u64>,
     unsaid: Vec<(model::Id, control::TaskStatus)>,
     repeated: Instant,
-    /// Whether it runs this release, and no longer the first one.
+    /// Whether it runs this release, and not the one before.
     is_upgraded: bool,
 }
 
@@ -90,8 +90,10 @@ impl Node {
                 memory_bytes: 8 << 30,
                 ..Description::default()
             };
-            if self.is_upgraded {
-                what = what.reporting(&HostNetworks::default(), "");
+            what = what.reporting(&HostNetworks::default(), "");
+            if !self.is_upgraded {
+                what.labels
+                    .insert("netd.format".to_owned(), formats::Format::FLOOR.to_string());
             }
             let origin = Origin {
                 address: [192, 0, 2, u8::try_from(self.place).unwrap()].into(),

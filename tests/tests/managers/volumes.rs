@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use control::command::{self, CommandError};
 use control::{
-    Draft, MoveProgress, MoveState, Service, State, Task, TaskState, VOLUMES_SINCE, Volume,
-    VolumeEvent, VolumeReport,
+    Draft, MoveProgress, MoveState, Service, State, Task, TaskState, Volume, VolumeEvent,
+    VolumeReport,
 };
 use gossip::Rng;
 use model::Id;
@@ -36,8 +36,6 @@ pub(crate) async fn operate(world: World) {
 fn order(draft: &mut Draft, to: Option<Id>) -> Result<(), CommandError> {
     let service = draft.named::<Service>("db").map(|it| it.id);
     match (service, to) {
-        // Earlier formats have no fence.
-        _ if draft.format() < VOLUMES_SINCE => return Ok(()),
         (Some(_), Some(to)) => return command::move_volume(draft, NAME, to).map(drop),
         (Some(service), None) => return command::remove_service(draft, service),
         (None, _) => {}

@@ -1,4 +1,4 @@
-//! Builds the daemons of earlier releases, from which tests upgrade a cluster.
+//! Builds the daemons of the release before, from which a test upgrades a cluster.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,45 +13,45 @@ use crate::process::{cargo, command, output, run, run_cargo, say};
 use crate::setup::Toolchain;
 use crate::workspace::Workspace;
 
-/// The commits of the releases.
-const RELEASES: [&str; 3] = ["616c3d2", "e471fd4", "704444d5"];
-/// The directory with `COMMIT/target/debug` of each release, for the tests.
+/// The commit of the release before.
+const RELEASE: &str = "d960d7fb";
+/// The directory with `COMMIT/target/debug` of that release, for the test.
 pub(super) const VARIABLE: &str = "NETD_TEST_EARLIER";
-/// The name of a test that uses a release, without the commit.
+/// The name of the test that uses it, without the commit.
 const TEST: &str = "upgrade::releases::rolling_upgrade_from_";
 const PROGRAMS: [&str; 2] = ["netd", "netd-shim"];
 
-/// Builds the releases that this run needs; returns their directory if there are any. Building
+/// Builds the release if this run needs it, and returns the directory of [`VARIABLE`] then. Building
 /// takes minutes, so the whole suite goes without unless it is to be long.
 ///
 /// # Errors
-/// When they cannot be built.
+/// When it cannot be built.
 pub(super) fn ensure(
     workspace: &Workspace,
     toolchain: &Toolchain,
     request: &Request,
 ) -> Result<Option<PathBuf>> {
-    let directory = workspace.target().join("earlier");
-    let is_needed = |commit: &&str| match &request.filter {
-        Some(filter) if format!("{TEST}{commit}").contains(filter) => true,
+    let is_needed = match &request.filter {
+        Some(filter) if format!("{TEST}{RELEASE}").contains(filter) => true,
         Some(filter) => request.long && [super::INTEGRATION, super::NODES].contains(&&**filter),
         None => request.long,
     };
-    let needed: Vec<_> = RELEASES.into_iter().filter(is_needed).collect();
-    for commit in &needed {
-        let release = Workspace::at(directory.join(commit));
-        let programs = Profile::Dev.directory(&release);
-        if PROGRAMS.iter().all(|it| programs.join(it).is_file()) {
-            continue;
-        }
-        if extract(workspace, commit, release.root())? {
-            say(&format!("build: the release {commit}"));
-            build(workspace, toolchain, &release)?;
-        } else {
-            say(&format!("this clone lacks the release {commit}"));
-        }
+    if !is_needed {
+        return Ok(None);
     }
-    Ok((!needed.is_empty()).then_some(directory))
+    let directory = workspace.target().join("earlier");
+    let release = Workspace::at(directory.join(RELEASE));
+    let programs = Profile::Dev.directory(&release);
+    if PROGRAMS.iter().all(|name| programs.join(name).is_file()) {
+        return Ok(Some(directory));
+    }
+    if extract(workspace, RELEASE, release.root())? {
+        say(&format!("build: the release {RELEASE}"));
+        build(workspace, toolchain, &release)?;
+    } else {
+        say(&format!("this clone lacks the release {RELEASE}"));
+    }
+    Ok(Some(directory))
 }
 
 /// Writes the sources of a commit; false if the clone lacks it.
@@ -86,10 +86,7 @@ fn build(workspace: &Workspace, toolchain: &Toolchain, release: &Workspace) -> R
     let mut build = cargo(release.root());
     build.args(["build", "--locked", "--workspace", "--exclude", "xtask"]);
     build.args(PROGRAMS.iter().flat_map(|program| ["--bin", program]));
-    let lab = release.text(Path::new("integration/Cargo.toml"))?;
-    if lab.is_some_and(|it| it.contains("like-tests")) {
-        build.args(["--features", TEST_FEATURES]);
-    }
+    build.args(["--features", TEST_FEATURES]);
     // Cargo tells the crates of two checkouts apart by their versions only.
     if version(&today) != version(&earlier) {
         build.env("CARGO_BUILD_BUILD_DIR", workspace.target());

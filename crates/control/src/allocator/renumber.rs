@@ -146,10 +146,7 @@ fn is_in_the_way(
             counts && (it.contains(subnet.network()) || subnet.contains(it.network()))
         })
     };
-    network.spec.vni.is_none()
-        && nodes.iter().any(overlaps)
-        && hosts::first_release(state).is_none()
-        && !is_used(state, network)
+    network.spec.vni.is_none() && nodes.iter().any(overlaps) && !is_used(state, network)
 }
 
 fn is_used(state: &State, network: &Network) -> bool {

@@ -12,8 +12,6 @@ use crate::{Draft, Endpoint, Kind, Network, Published, Service, State, Task, Tas
 
 /// Ports for services that request no particular one.
 const PORTS: Range = (30_000, 32_767);
-/// The first format with [`Service::contested_ports`].
-const CONTESTED_SINCE: formats::Format = formats::Format::new(9);
 
 impl Allocator {
     /// Releases the VIPs on former networks whose last tasks have gone.
@@ -226,7 +224,7 @@ fn contested_ports(state: &State, service: &Service, ports: &[Published]) -> Vec
     };
     let in_host_mode = ports
         .iter()
-        .filter(|it| it.spec.mode == PublishMode::Host && state.format() >= CONTESTED_SINCE);
+        .filter(|port| port.spec.mode == PublishMode::Host);
     in_host_mode
         .filter(is_contested)
         .map(|it| it.port)

@@ -3,28 +3,10 @@
 use model::Id;
 use model::spec::{ConfigSpec, DataFile, Process, SecretSpec};
 
-use super::{CommandError, check_releases, check_version};
+use super::{CommandError, check_version};
 use crate::draft::Draft;
 use crate::object::{Config, Kind, Meta, Secret, Service, Stored};
-use crate::template::{self, Syntax};
-
-/// First release whose nodes fill in templates: major and minor version.
-const TEMPLATES_SINCE: (u32, u32) = (0, 4);
-/// First release whose nodes know all of Go's syntax.
-const GO_SYNTAX_SINCE: (u32, u32) = (0, 9);
-
-fn check_template(draft: &Draft, name: &str, data: &[u8]) -> Result<(), CommandError> {
-    check_releases(draft, TEMPLATES_SINCE, "a secret or config with a template")?;
-    check_syntax(draft, template::check_data(name, data)?)
-}
-
-/// Refuses a template that some node cannot expand.
-pub(super) fn check_syntax(draft: &Draft, syntax: Syntax) -> Result<(), CommandError> {
-    match syntax {
-        Syntax::Placeholders => Ok(()),
-        Syntax::Go => check_releases(draft, GO_SYNTAX_SINCE, "this template"),
-    }
-}
+use crate::template;
 
 /// Creates a secret and returns its identifier.
 ///
@@ -33,7 +15,7 @@ pub(super) fn check_syntax(draft: &Draft, syntax: Syntax) -> Result<(), CommandE
 pub fn create_secret(draft: &mut Draft, spec: SecretSpec) -> Result<Id, CommandError> {
     spec.check()?;
     if spec.is_template {
-        check_template(draft, &spec.name, &spec.data)?;
+        template::check_data(&spec.name, &spec.data)?;
     }
     let (id, meta) = (draft.new_id(), Meta::default());
     draft.check_name((Kind::Secret, id), &spec.name)?;
@@ -77,7 +59,7 @@ pub fn remove_secret(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
 pub fn create_config(draft: &mut Draft, spec: ConfigSpec) -> Result<Id, CommandError> {
     spec.check()?;
     if spec.is_template {
-        check_template(draft, &spec.name, &spec.data)?;
+        template::check_data(&spec.name, &spec.data)?;
     }
     let (id, meta) = (draft.new_id(), Meta::default());
     draft.check_name((Kind::Config, id), &spec.name)?;

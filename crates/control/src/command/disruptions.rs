@@ -8,7 +8,7 @@ use model::spec::policy::{FROM, Policy};
 use model::spec::{Mode, PublishSpec, ServiceSpec};
 
 use super::access::{Access, has_same_number, has_same_target};
-use crate::lost::{RESTRICTIONS_SINCE, restricts};
+use crate::lost::restricts;
 use crate::object::{Network, Node, NodeState, Service, TaskState};
 use crate::state::State;
 
@@ -62,7 +62,7 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         .count();
     if old.spec != *spec && down == running.len() && spec.mode != (Mode::Replicated { replicas: 0 })
     {
-        let effect = if state.format() >= RESTRICTIONS_SINCE && restricts(state, old, spec) {
+        let effect = if restricts(state, old, spec) {
             "the other nodes close its ports and VIPs until a task runs on a ready node"
         } else {
             "this change does not reach its ports and VIPs until a task runs on a ready node; to close them now, remove the service"
@@ -97,14 +97,6 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
         && (before.is_audit || has_lost || names.any(|it| lacks(&before, it)))
     {
         warnings.push(format!("addresses that {name} has looked up without an audit or a rule for their name are refused until it does so again: `netctl service restart {name}` sees to that"));
-    }
-    // Earlier releases derive the numbers of backends from that network.
-    let first = |it: &ServiceSpec| it.task.networks.first().map(|it| it.network);
-    if state.format() < RESTRICTIONS_SINCE
-        && first(&old.spec) != first(spec)
-        && !old.endpoint.ports.is_empty()
-    {
-        warnings.push(format!("the first network of service {name} changes: until all nodes are upgraded, that interrupts its published ports"));
     }
     warnings
 }

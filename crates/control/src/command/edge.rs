@@ -8,17 +8,13 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use formats::Format;
 use ipnetwork::IpNetwork;
 use model::Id;
 
 use super::CommandError;
 use crate::draft::Draft;
 use crate::object::{Edge, FloatingAddress, Meta, Network, Node};
-use crate::state::Refusal;
 
-/// The first format with an [`Edge`].
-const EDGE_SINCE: Format = Format::new(8);
 /// Maximum number of floating addresses.
 const MAX_ADDRESSES: usize = 256;
 /// Maximum number of blocks: each change sends all of them to every node.
@@ -194,10 +190,6 @@ fn change<T>(
     draft: &mut Draft,
     change: impl FnOnce(&mut Edge) -> Result<T, BadEdge>,
 ) -> Result<T, CommandError> {
-    if draft.format() < EDGE_SINCE {
-        let what = "a floating address or a block".to_owned();
-        return Err(Refusal::Format { what }.into());
-    }
     let mut edge = match draft.get::<Edge>(Edge::ID) {
         Some(edge) => Edge::clone(edge),
         None => Edge {
@@ -237,9 +229,7 @@ mod tests {
     use crate::testing::World;
 
     fn world() -> World {
-        let mut world = World::with_nodes(3);
-        world.decide(|draft| draft.raise(EDGE_SINCE));
-        world
+        World::with_nodes(3)
     }
 
     #[test]

@@ -120,18 +120,6 @@ pub enum CommandError {
         "no client could connect to the port that leads to {target}: the ingress network has {family} alone, and `from` has no {family} prefix"
     )]
     NoClient { target: Port, family: Family },
-    /// Some nodes cannot read the spec.
-    #[error(
-        "{what} needs netd {}.{} on every node; upgrade or remove: {}",
-        since.0,
-        since.1,
-        nodes.join(", ")
-    )]
-    OldNodes {
-        what: &'static str,
-        since: (u32, u32),
-        nodes: Vec<String>,
-    },
 
     #[error("ingress network ({network}) is already present")]
     SecondIngress { network: Id },
@@ -197,9 +185,6 @@ pub enum CommandError {
         "node {node} is down, and the end of encryption would cut off its tasks: wait for it, or remove it"
     )]
     NodeEncrypts { node: String },
-    /// The node would lose the network.
-    #[error("node {node} runs netd 0.1, which cannot change subnets: upgrade it first")]
-    FirstRelease { node: String },
 
     /// The network is for tasks of services only.
     #[error("network {name} not manually attachable")]
@@ -309,7 +294,6 @@ impl CommandError {
             Self::ModeChange | Self::Rename => CommandErrorKind::Unimplemented,
             Self::NoPrevious { .. }
             | Self::NoIngress
-            | Self::OldNodes { .. }
             | Self::IngressUsed { .. }
             | Self::NetworkUsed { .. }
             | Self::NotAttachable { .. }
@@ -319,7 +303,6 @@ impl CommandError {
             | Self::FixedVni { .. }
             | Self::ClusterEncrypts { .. }
             | Self::NodeEncrypts { .. }
-            | Self::FirstRelease { .. }
             | Self::LastManager
             | Self::Volume(_)
             | Self::Upkeep(_)

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use super::CommandError;
 use crate::allocator;
 use crate::draft::Draft;
-use crate::encryption::ENCRYPTION_SINCE;
 use crate::hosts;
 use crate::object::{
     Kind, Meta, Network, Node, NodeContainers, Service, Slot, Task, TaskState, TaskStatus,
@@ -34,8 +33,6 @@ pub fn create_network(draft: &mut Draft, spec: NetworkSpec) -> Result<Id, Comman
             wanted,
         });
     }
-    check_encryption(draft, spec.is_encrypted())?;
-    super::policy::check_network(draft, &spec)?;
     if spec.ingress
         && let Some(network) = draft.ingress()
     {
@@ -70,10 +67,6 @@ pub fn renumber_network(
     if network.spec.vni.is_some() {
         return Err(CommandError::FixedVni { name });
     }
-    if let Some(node) = hosts::first_release(draft) {
-        let node = node.description.hostname.clone();
-        return Err(CommandError::FirstRelease { node });
-    }
     let mut spec = network.spec.clone();
     for wanted in subnets {
         let family = Family::of_subnet(wanted.subnet);
@@ -100,11 +93,10 @@ pub fn renumber_network(
 /// Switches the encryption of a network in use.
 ///
 /// # Errors
-/// When the network does not exist, a node runs an earlier release, or encryption is to end while the cluster encrypts all
+/// When the network does not exist, or encryption is to end while the cluster encrypts all
 /// networks or a node is down.
 pub fn encrypt_network(draft: &mut Draft, id: Id, is_encrypted: bool) -> Result<(), CommandError> {
     let network = draft.existing::<Network>(id)?;
-    check_encryption(draft, is_encrypted)?;
     if !is_encrypted && draft.cluster().is_some_and(|it| it.spec.encrypted) {
         let name = network.spec.name.to_string();
         return Err(CommandError::ClusterEncrypts { name });
@@ -126,15 +118,6 @@ pub(super) fn check_decryption(draft: &Draft) -> Result<(), CommandError> {
             node: it.description.hostname.clone(),
         })
     })
-}
-
-/// Makes sure that all nodes know of encryption, if it is wanted.
-fn check_encryption(draft: &Draft, is_encrypted: bool) -> Result<(), CommandError> {
-    if is_encrypted && draft.format() < ENCRYPTION_SINCE {
-        let what = "encrypted".to_owned();
-        return Err(Refusal::Format { what }.into());
-    }
-    Ok(())
 }
 
 /// Makes sure that nothing else uses the requested subnets.

@@ -90,12 +90,7 @@ pub fn remove_other_managers(draft: &mut Draft, but: Id) -> Result<(), CommandEr
 pub fn reset_other_nodes(draft: &mut Draft, but: Id) {
     let unused = draft.all::<Volume>().filter(|it| it.services.is_empty());
     for id in unused.map(|it| it.id).collect::<Vec<_>>() {
-        if draft.format() >= crate::VOLUME_CHECKS_SINCE {
-            draft.change(id, |it: &mut Volume| it.is_restored = true);
-        } else {
-            // A prune spares a copy that has had an owner, and has no record.
-            draft.remove::<Volume>(id);
-        }
+        draft.change(id, |volume: &mut Volume| volume.is_restored = true);
     }
     let now = draft.time();
     let others = draft.all::<Node>().filter(|it| it.id != but);

@@ -1,6 +1,5 @@
 //! Checks of a network policy that need the state of the cluster, and the list of a network.
 
-use formats::Format;
 use model::FIRST_EPHEMERAL;
 use model::Id;
 use model::policy::{Clients, Destination, Rule};
@@ -10,18 +9,13 @@ use model::spec::{NetworkSpec, ServiceSpec};
 use super::{CommandError, labels};
 use crate::draft::Draft;
 use crate::object::{Network, Service, StackHistory};
-use crate::state::{Refusal, State};
+use crate::state::State;
 
-/// The first format whose nodes all enforce policies.
-const POLICY_SINCE: Format = Format::new(8);
-/// The first format with [`Service::has_audit_gap`].
-const GAPS_SINCE: Format = Format::new(9);
 /// Prefixes of the options in which netd keeps Docker's settings of a network.
 const INTERNAL_OPTIONS: [&str; 3] = ["netd.ipam.", "netd.gateway.", "netd.reserved."];
 
 pub(super) fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
     let policy = Policy::of_service(spec).unwrap_or_default();
-    check_format(state, policy.is_some())?;
     // A network may have got its subnet after the rule.
     let before = state
         .named::<Service>(spec.name.as_str())
@@ -48,18 +42,6 @@ pub(super) fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), Com
     Ok(())
 }
 
-pub(super) fn check_network(state: &State, spec: &NetworkSpec) -> Result<(), CommandError> {
-    check_format(state, matches!(Policy::of_network(spec), Ok(Some(_))))
-}
-
-fn check_format(state: &State, has_policy: bool) -> Result<(), CommandError> {
-    if has_policy && state.format() < POLICY_SINCE {
-        let what = "network policy".to_owned();
-        return Err(Refusal::Format { what }.into());
-    }
-    Ok(())
-}
-
 fn networks<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Network> {
     spec.task
         .networks
@@ -69,9 +51,9 @@ fn networks<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item =
 
 /// Marks the services under audit when a node is removed: it may have had a task of any.
 pub(super) fn note_lost_records(draft: &mut Draft) {
-    let audited = draft.all::<Service>().filter(|it| {
-        draft.format() >= GAPS_SINCE && Policy::of_service(&it.spec).is_ok_and(|it| it.is_audit)
-    });
+    let audited = draft
+        .all::<Service>()
+        .filter(|service| Policy::of_service(&service.spec).is_ok_and(|policy| policy.is_audit));
     for id in Vec::from_iter(audited.map(|it| it.id)) {
         draft.change(id, |it: &mut Service| it.has_audit_gap = true);
     }
@@ -106,7 +88,6 @@ pub fn change_network_clients(
     spec.driver_options
         .extend((!list.is_empty()).then(|| (FROM.to_owned(), list)));
     spec.check()?;
-    check_network(draft, &spec)?;
     let members = || {
         draft
             .all::<Service>()
@@ -150,8 +131,7 @@ pub fn change_network_clients(
 /// Gives the `next` list of a network to the saved revision of its stack, unless the last deploy has changed that network.
 /// The revision keeps a list that is removed, and a rollback then needs `force`.
 fn keep_in_rollback(draft: &mut Draft, id: Id, next: &NetworkSpec) {
-    let is_lifted =
-        draft.format() >= super::stack::HOLDS_SINCE && !next.driver_options.contains_key(FROM);
+    let is_lifted = !next.driver_options.contains_key(FROM);
     let history = crate::stack_of(&next.labels).and_then(|it| draft.named::<StackHistory>(it));
     if let Some((history, now)) = history
         .map(|it| it.id)

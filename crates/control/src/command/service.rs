@@ -16,7 +16,7 @@ use model::steering::Handover;
 use model::{Id, Port, Protocol, PublishMode};
 
 use super::access::copy_restrictions;
-use super::{CommandError, check_releases, check_version};
+use super::{CommandError, check_version};
 use crate::draft::Draft;
 use crate::object::{Config, Kind, Network, Secret, Service, Stored, Update, UpdateState};
 use crate::template;
@@ -24,9 +24,6 @@ use crate::volumes::{directories, unnamed};
 
 pub use addresses::BadAddress;
 pub use runs::run_job;
-
-/// First format with [`Service::adjusted`].
-const ADJUSTED_SINCE: formats::Format = formats::Format::new(9);
 
 /// Source of the new spec in an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,15 +164,11 @@ pub fn update_service(
     Ok(())
 }
 
-/// Restarts or scales a service, so that a rollback still undoes its last update. Returns a warning where it cannot.
+/// Restarts or scales a service, so that a rollback still undoes its last update.
 ///
 /// # Errors
 /// As for [`update_service`].
-pub fn adjust_service(
-    draft: &mut Draft,
-    id: Id,
-    spec: ServiceSpec,
-) -> Result<Option<String>, CommandError> {
+pub fn adjust_service(draft: &mut Draft, id: Id, spec: ServiceSpec) -> Result<(), CommandError> {
     let before = draft.existing::<Service>(id)?;
     update_service(draft, id, before.meta.version, spec, Rollback::None)?;
     let is_releasing = before.adjusted != before.generation
@@ -185,12 +178,6 @@ pub fn adjust_service(
             .is_some_and(|it| it.state == UpdateState::Updating);
     // Only an unfinished release may still be rolled back automatically.
     let needs_guard = before.spec.update.failure_action == FailureAction::Rollback && !is_releasing;
-    if needs_guard && draft.format() < ADJUSTED_SINCE {
-        return Ok(Some(format!(
-            "service {} rolls back by itself, so until all nodes are upgraded a rollback undoes only this change",
-            before.spec.name
-        )));
-    }
     draft.change(id, |service: &mut Service| {
         service.previous.clone_from(&before.previous);
         if service.spec.mode != before.spec.mode {
@@ -211,7 +198,7 @@ pub fn adjust_service(
             service.adjusted = service.generation;
         }
     });
-    Ok(None)
+    Ok(())
 }
 
 /// Whether a spec only scales a service whose update is unfinished. A new update would forget the failures of that, stop
@@ -303,16 +290,13 @@ pub(super) fn remove(draft: &mut Draft, service: &Service) {
     draft.remove::<Service>(service.id);
 }
 
-/// First release whose nodes take the test of a health check from the image: major and minor version.
-const IMAGE_HEALTH_SINCE: (u32, u32) = (0, 4);
-
 fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
     spec.check()?;
     limits::check(draft, id, spec)?;
-    api_label::check(draft, spec)?;
+    api_label::check(spec)?;
     log::check(draft, id, spec)?;
     super::policy::check_service(draft, spec)?;
-    super::data::check_syntax(draft, template::check(spec)?)?;
+    template::check(spec)?;
     super::volume::check_scope(spec)?;
     super::upkeep::check_labels(spec)?;
     check_networks(draft, spec)?;
@@ -320,15 +304,7 @@ fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> 
     check_ports(draft, id, spec)?;
     super::takeover::check_claims(draft, spec)?;
     super::takeover::check_pins(draft, spec, None)?;
-    clients::check(draft, id, spec)?;
-    let health = spec.task.process.health.as_ref();
-    if health.is_some_and(|it| it.test.is_empty()) {
-        check_releases(
-            draft,
-            IMAGE_HEALTH_SINCE,
-            "other times for the health check of an image",
-        )?;
-    }
+    clients::check(draft, spec)?;
     check_data::<Secret>(draft, &spec.task.process.secrets)?;
     check_data::<Config>(draft, &spec.task.process.configs)
 }

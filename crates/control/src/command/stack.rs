@@ -20,7 +20,6 @@ mod writers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use formats::Format;
 use model::Id;
 use model::spec::{Labels, ServiceSpec};
 
@@ -49,10 +48,6 @@ pub use service::{has_failed as has_job_failed, keep_completed};
 pub use successors::{refuse_once, undo_prune};
 pub use writers::{check_successor, prune_window};
 
-/// The first format with [`StackHistory`].
-const HISTORY_SINCE: Format = Format::new(8);
-/// The first format with holds, changes by other clients, and groups of volumes.
-pub(super) const HOLDS_SINCE: Format = Format::new(9);
 /// Maximum size of a stack in bytes. A transaction may have it and the previous revision, and must reach a quorum in 3 s.
 const MAX_BYTES: usize = 8 << 20;
 
@@ -172,7 +167,7 @@ pub fn roll_back_stack(
     let wanted = wanted.ok_or_else(|| StackRefusal::NoRevision(name.to_owned()))?;
     let services = history
         .iter()
-        .flat_map(|it| revision::changed_by_others(draft, it));
+        .flat_map(|history| history.changed_by_others.clone());
     let services: Vec<_> = services.collect();
     if scope == RollbackScope::OneRelease && !services.is_empty() {
         let name = name.to_owned();
@@ -250,7 +245,7 @@ fn resume_rollbacks(draft: &mut Draft, name: &str) {
 pub fn note_other_client(draft: &mut Draft, before: &State) {
     for id in draft.changed(Kind::Service) {
         let (old, new) = (before.get::<Service>(id), draft.get::<Service>(id));
-        let Some(service) = new.or(old).filter(|_| draft.format() >= HOLDS_SINCE) else {
+        let Some(service) = new.or(old) else {
             continue;
         };
         let history = stack_of(&service.spec.labels).and_then(|it| draft.named::<StackHistory>(it));
@@ -377,7 +372,6 @@ impl<'a> Transition<'a> {
             self.warn_of_surplus();
         }
         self.check_writers(step)?;
-        self.warn_of_shared_volumes();
         self.warn_of_labels();
         let before = State::clone(&self.draft);
         for spec in self.hand_over_ports(self.listed(step)) {
@@ -470,8 +464,7 @@ impl<'a> Transition<'a> {
         let joined = |spec: &ServiceSpec| joined_by(&Service::new(Id::new(0), spec.clone()));
         let groups: Vec<_> = self.wanted.services.iter().filter_map(joined).collect();
         let history = self.draft.named::<StackHistory>(self.name);
-        let history =
-            history.filter(|it| self.draft.format() >= HOLDS_SINCE && it.volume_groups != groups);
+        let history = history.filter(|history| history.volume_groups != groups);
         if let Some(id) = history.map(|it| it.id) {
             self.draft
                 .change(id, |it: &mut StackHistory| it.volume_groups = groups);

@@ -1,6 +1,5 @@
 //! Warnings for a label of ports or balancing that has no effect.
 
-use formats::Format;
 use model::EndpointMode;
 use model::spec::ServiceSpec;
 use model::steering::{Prefer, ZONE_LABEL};
@@ -8,13 +7,9 @@ use model::steering::{Prefer, ZONE_LABEL};
 use crate::object::Node;
 use crate::state::State;
 
-/// The first format whose nodes all apply both.
-const STEERING_SINCE: Format = Format::new(8);
-
 pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let (prefer, has_ports) = (spec.prefer(), !spec.endpoint.ports.is_empty());
     let (prefers, has_rate) = (prefer != Prefer::default(), spec.has_default_rate());
-    let is_mixed = state.format() < STEERING_SINCE;
     let is_balanced = spec.endpoint.mode == EndpointMode::Vip;
     let lacks_zones = prefer.zone && state.all::<Node>().all(|it| it.zone().is_none());
     let is_on_host = spec
@@ -30,7 +25,6 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
                 .iter()
                 .all(|it| it.target.to_string() != *main)
         });
-    let old_nodes = "on nodes before 0.9.0: upgrade all nodes";
     let no_zones = format!(
         "for zones until nodes have the label `{ZONE_LABEL}`: see `netctl node update --label-add`"
     );
@@ -55,8 +49,6 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
             ServiceSpec::RATE,
             "on ports with a rate of their own: `--publish-add …,rate=none` removes that",
         ),
-        (has_rate && is_mixed, ServiceSpec::RATE, old_nodes),
-        (prefers && is_mixed, ServiceSpec::PREFER, old_nodes),
         (
             prefers && !is_balanced,
             ServiceSpec::PREFER,
@@ -94,10 +86,9 @@ mod tests {
             let all = warnings(&world.state, spec);
             all.iter().filter(|it| it.contains(text)).count()
         };
-        let causes = ["before 0.9.0", "published port", "dnsrr", "label `zone`"];
-        assert_eq!(causes.map(|it| count(&world, &spec, it)), [2, 1, 1, 1]);
+        let causes = ["published port", "dnsrr", "label `zone`"];
+        assert_eq!(causes.map(|it| count(&world, &spec, it)), [1, 1, 1]);
         world.decide(|draft| {
-            draft.raise(STEERING_SINCE);
             draft.change(Id::new(1), |node: &mut Node| {
                 node.spec
                     .labels

@@ -2,17 +2,13 @@
 
 use std::time::Duration;
 
-use formats::Format;
 use model::Id;
 use model::spec::check_data_name;
 
 use super::CommandError;
 use crate::draft::Draft;
 use crate::object::{ApiToken, Kind, Meta, TokenRole};
-use crate::state::Refusal;
 
-/// The first format with tokens.
-const TOKENS_SINCE: Format = Format::new(8);
 /// Maximum number of tokens, including expired ones: a request may be compared with each.
 pub const MAX_TOKENS: u64 = 1024;
 
@@ -31,12 +27,8 @@ pub struct NewToken {
 /// Creates a token and returns its identifier.
 ///
 /// # Errors
-/// When its name is invalid or taken, there are [`MAX_TOKENS`], or the cluster's format has no tokens.
+/// When its name is invalid or taken, or there are [`MAX_TOKENS`].
 pub fn create_token(draft: &mut Draft, token: NewToken) -> Result<Id, CommandError> {
-    if draft.format() < TOKENS_SINCE {
-        let what = "token create".to_owned();
-        return Err(Refusal::Format { what }.into());
-    }
     check_data_name(&token.name).map_err(CommandError::TokenName)?;
     let id = draft.new_id();
     draft.check_name((Kind::ApiToken, id), &token.name)?;
@@ -78,14 +70,10 @@ mod tests {
     use crate::testing::World;
 
     #[test]
-    fn tokens_need_the_format_a_free_name_and_room() {
-        let mut world = World::default();
+    fn tokens_need_a_free_name_and_room() {
+        let world = World::default();
         let mut draft = Draft::new(&world.state, world.time, 1);
         let kind = |draft: &mut Draft, name: &str| create(draft, name).unwrap_err().kind();
-        assert_eq!(kind(&mut draft, "ci"), CommandErrorKind::FailedPrecondition);
-
-        world.decide(|draft| draft.raise(TOKENS_SINCE));
-        let mut draft = Draft::new(&world.state, world.time, 1);
         let id = create(&mut draft, "ci").unwrap();
         let token = draft.get::<ApiToken>(id).unwrap();
         assert!(!token.has_expired(world.time));

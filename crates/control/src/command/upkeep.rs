@@ -8,8 +8,8 @@ use crate::backups::{self, Subject};
 use crate::draft::Draft;
 use crate::object::{BackupSettings, Backups, Cluster, Secret, Service, Volume};
 use crate::rebalancer::{self, RebalancePlan};
-use crate::schedule::{Schedule, UPKEEP_SINCE};
-use crate::state::{Refusal, State};
+use crate::schedule::Schedule;
+use crate::state::State;
 use crate::volumes::claim::data_mounts;
 
 /// The reason why such a command was refused.
@@ -53,13 +53,6 @@ pub enum UpkeepRefusal {
         "volume {0} awaits its restore from the present repository: wait, or see `netctl backup status`; to stop writing there, use `netctl backup enable --schedule manual`"
     )]
     Awaited(String),
-}
-
-pub(super) fn check_upkeep(state: &State, what: &str) -> Result<(), Refusal> {
-    let what = what.to_owned();
-    (state.format() >= UPKEEP_SINCE)
-        .then_some(())
-        .ok_or(Refusal::Format { what })
 }
 
 pub(super) fn check_labels(spec: &ServiceSpec) -> Result<(), UpkeepRefusal> {
@@ -144,9 +137,8 @@ pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
 /// Begins to move tasks of these services; without names, of all.
 ///
 /// # Errors
-/// When one does not exist, or during an upgrade.
+/// When one does not exist.
 pub fn rebalance(draft: &mut Draft, names: &[String]) -> Result<RebalancePlan, CommandError> {
-    check_upkeep(draft, "service rebalance")?;
     let named = names
         .iter()
         .map(|it| draft.find::<Service>(it).map(|it| it.id))
@@ -161,13 +153,12 @@ pub fn rebalance(draft: &mut Draft, names: &[String]) -> Result<RebalancePlan, C
 /// Enables backups, or changes their settings. Those in another repository stop counting.
 ///
 /// # Errors
-/// When a secret is missing, or during an upgrade.
+/// When a secret is missing.
 pub fn enable_backups(
     draft: &mut Draft,
     settings: BackupSettings,
     schedule: Schedule,
 ) -> Result<(), CommandError> {
-    check_upkeep(draft, "backup enable")?;
     for id in settings.secrets() {
         draft.existing::<Secret>(id)?;
     }

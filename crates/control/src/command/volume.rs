@@ -17,9 +17,9 @@ use crate::object::{
     VolumeFiles, VolumeReport, is_placed,
 };
 use crate::ownership::moves;
-use crate::state::{FindError, Refusal, State};
+use crate::state::{FindError, State};
 use crate::volumes::claim::{self, ScopeLabel};
-use crate::volumes::{self, VOLUME_CHECKS_SINCE, VOLUMES_SINCE, unnamed};
+use crate::volumes::{self, unnamed};
 
 pub use adoption::{FoundCopy, adopt_volumes, report_volume_names};
 pub use obstacles::{check_obstacles, obstacles};
@@ -76,10 +76,6 @@ pub enum VolumeRefusal {
     Scope(String),
     #[error("{}", .0.join("; "))]
     Obstacles(Vec<String>),
-    #[error(
-        "the next task of {service} would start without its files at {path}: upgrade all nodes first, or label the service netd.scope=node if they do not matter"
-    )]
-    Upgrade { service: String, path: String },
     /// Only a person knows which one is right.
     #[error(
         "it is not clear which copy of volume {name} to use ({}): pick one with `netctl volume recover {name} NODE`, or label it netd.scope=node if any will do",
@@ -88,18 +84,11 @@ pub enum VolumeRefusal {
     Copies { name: String, copies: Vec<String> },
 }
 
-fn check_format(state: &State) -> Result<(), Refusal> {
-    let what = "volume".to_owned();
-    let is_known = state.format() >= VOLUMES_SINCE;
-    is_known.then_some(()).ok_or(Refusal::Format { what })
-}
-
 /// Begins to move a volume, with all that share a task with it. A move to the owner cancels the present one.
 ///
 /// # Errors
 /// When it has no owner that is up, is moving elsewhere, or its tasks cannot run on the node.
 pub fn move_volume(draft: &mut Draft, name: &str, to: Id) -> Result<Id, CommandError> {
-    check_format(draft)?;
     draft.existing::<Node>(to)?;
     let volume = draft.named::<Volume>(name).filter(|it| it.owner.is_some());
     let volume = volume.cloned();
@@ -143,7 +132,6 @@ pub fn move_volume(draft: &mut Draft, name: &str, to: Id) -> Result<Id, CommandE
 /// # Errors
 /// When it is in use on another node that is up, or `node` does not match its kind.
 pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result<Id, CommandError> {
-    check_format(draft)?;
     if let Some(node) = node {
         draft.existing::<Node>(node)?;
     }
@@ -184,10 +172,7 @@ pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result
             moves::end(draft, moving.id, None);
         }
         volumes::set_owner(draft, volume.id, node);
-        if let Some(node) = volume
-            .owner
-            .filter(|_| draft.format() >= VOLUME_CHECKS_SINCE)
-        {
+        if let Some(node) = volume.owner {
             let copy = volume.copy;
             draft.change(volume.id, |it: &mut Volume| {
                 it.superseded.splice(
@@ -258,9 +243,6 @@ pub(super) fn forget_failures(draft: &mut Draft, node: Id) {
 /// The volumes without a record that a service claims, and that are on no device.
 #[must_use]
 pub fn unknown_volumes(state: &State, service: &Service) -> Vec<String> {
-    if state.format() < VOLUMES_SINCE {
-        return Vec::new();
-    }
     let claims = claim::of_all_slots(service).into_iter();
     let new = claims.filter(|it| !it.is_device);
     let new = new.filter(|it| state.named::<Volume>(&it.name).is_none());
@@ -335,9 +317,7 @@ fn take_back(draft: &mut Draft, node: Id, name: &str, copy: Id) {
 
 /// Takes a node's report. One that is late, or not that node's to make, changes nothing.
 pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
-    if let VolumeEvent::Found(name) = &report.event
-        && draft.format() >= VOLUME_CHECKS_SINCE
-    {
+    if let VolumeEvent::Found(name) = &report.event {
         return take_back(draft, node, name, report.copy);
     }
     let Some(volume) = draft.get::<Volume>(report.volume).cloned() else {
@@ -349,14 +329,7 @@ pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
     let moving = volume.moving.as_ref();
     let pulled = moving.filter(|it| it.id == report.copy && it.to == node);
     let state = pulled.map(|it| it.state);
-    let step = |draft: &mut Draft, state, mut progress: Option<MoveProgress>| {
-        // A session has the newest format of its two ends.
-        if let Some(it) = progress
-            .as_mut()
-            .filter(|_| draft.format() < VOLUME_CHECKS_SINCE)
-        {
-            (it.copied_files, it.total_files) = (0, 0);
-        }
+    let step = |draft: &mut Draft, state, progress: Option<MoveProgress>| {
         draft.change(id, |it: &mut Volume| {
             if let Some(moving) = &mut it.moving {
                 moving.state = state;
@@ -377,8 +350,7 @@ pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
                 draft.remove::<Volume>(id);
             } else {
                 volumes::set_owner(draft, id, is_removed.then_some(node));
-                // Nodes of earlier releases report any device.
-                if !is_removed && draft.format() >= VOLUME_CHECKS_SINCE {
+                if !is_removed {
                     draft.change(id, |it: &mut Volume| it.files = VolumeFiles::Marked);
                 }
             }

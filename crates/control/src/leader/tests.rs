@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use formats::Format;
 use model::spec::{Labels, NetworkSpec, NetworkUse, Process, ServiceSpec};
 
 use super::*;
@@ -32,7 +31,7 @@ struct Lab {
 
 impl Lab {
     fn new(nodes: u128) -> Self {
-        let state = State::default();
+        let state = crate::testing::empty_state();
         let mut lab = Self {
             leader: Leader::new(&state),
             state,
@@ -246,7 +245,6 @@ fn a_rolling_update_replaces_all_and_never_takes_more_than_it_may() {
 #[test]
 fn tasks_that_share_a_node_get_host_ports_of_their_own_and_one_keeps_that_of_the_service() {
     let (mut lab, mut web) = (Lab::new(1), spec("web", 3));
-    lab.command(|draft| draft.raise(Format::NEWEST));
     web.endpoint.ports.push(model::spec::PublishSpec {
         published: None,
         mode: model::PublishMode::Host,
@@ -297,7 +295,6 @@ fn failures_and_restarts_are_counted_with_any_limit_of_the_history() {
     for limit in [0, 1, 5] {
         let mut lab = Lab::new(1);
         let id = lab.command(|draft| {
-            draft.raise(Format::NEWEST);
             draft.change(cluster().id, |it: &mut crate::Cluster| {
                 it.spec.task_history = limit
             });
@@ -329,10 +326,7 @@ fn a_restart_keeps_the_previous_spec_and_does_not_fall_back_to_it() {
     web.spec.update.failure_action = model::spec::FailureAction::Rollback;
     web.previous = Some(spec("web", 1).into());
     web.spec.task.process.environment = vec!["RELEASE=2".to_owned()];
-    lab.command(|draft| {
-        draft.raise(Format::NEWEST);
-        draft.put(web.clone());
-    });
+    lab.command(|draft| draft.put(web.clone()));
     lab.pass(Duration::from_secs(2));
     web.spec.task.force += 1;
     lab.command(|draft| command::adjust_service(draft, web.id, web.spec.clone()).unwrap());
@@ -411,8 +405,8 @@ fn a_service_with_many_large_tasks_is_decided_on_in_parts() {
     web.spec.task.process.environment = vec![format!("BIG={}", "x".repeat(20_000))];
     lab.command(|draft| draft.put(web));
     let parts = lab.decide();
-    // Half a megabyte each, of four.
-    assert!((7..12).contains(&parts), "{parts}");
+    // A megabyte each, of four.
+    assert!((4..7).contains(&parts), "{parts}");
     let state = &lab.state;
     let tasks: Vec<_> = state.tasks_of(Id::new(100)).collect();
     assert!(tasks.len() == 200 && tasks.iter().all(|task| task.node.is_some()));
@@ -422,8 +416,8 @@ fn a_service_with_many_large_tasks_is_decided_on_in_parts() {
 fn a_network_moves_together_with_its_tasks() {
     let mut lab = Lab::new(3);
     let mut web = service(100, "web", 1);
-    web.spec.task.process.environment = vec!["x".repeat(600_000)];
-    let parts = |draft: Draft| parts::of(draft.finish().unwrap(), Format::FIRST).len();
+    web.spec.task.process.environment = vec!["x".repeat(1_200_000)];
+    let parts = |draft: Draft| parts::of(draft.finish().unwrap()).len();
     let put_tasks = |draft: &mut Draft| {
         (1..=3).for_each(|slot| draft.put(task(200 + u128::from(slot), &web, slot)));
     };

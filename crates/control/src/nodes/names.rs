@@ -13,16 +13,6 @@ pub(super) fn settle(draft: &Draft, node: &Node, description: &mut Description) 
     if wanted.is_empty() {
         return description.problem().to_owned();
     }
-    if description.host_networks().is_none() {
-        // Nodes of the first release can only use their host name.
-        return match owner(draft, node, &wanted) {
-            Some(other) => format!(
-                "node {} has the same host name: give netd another by `--node NAME`",
-                other.id
-            ),
-            None => String::new(),
-        };
-    }
     let is_free = |name: &String| owner(draft, node, name).is_none();
     let present = Some(&node.description.hostname).filter(|it| is_variant(it, &wanted));
     let stem: String = wanted.chars().take(LONGEST).collect();

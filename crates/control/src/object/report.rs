@@ -1,5 +1,4 @@
-//! Reports of nodes for which [`Description`] has no fields. Its encoding is that of the first release, so they are
-//! labels: managers of that release keep them and pass them on.
+//! Reports of nodes for which [`Description`] has no fields. They are labels, which every format stores.
 
 use formats::Format;
 use model::HostNetworks;
@@ -52,8 +51,7 @@ impl Description {
         self
     }
 
-    /// Addresses that the host uses besides networks of the cluster; `None` for a node of the first release, which does
-    /// not report them.
+    /// Addresses that the host uses besides networks of the cluster; `None` until the node has reported them.
     #[must_use]
     pub fn host_networks(&self) -> Option<HostNetworks> {
         self.labels.get(HOST_NETWORKS)?.parse().ok()
@@ -150,7 +148,7 @@ impl Description {
         })
     }
 
-    /// The reason why the node cannot encrypt; `None` if it can, or runs an earlier release.
+    /// The reason why the node cannot encrypt; `None` if it can, or has not reported yet.
     #[must_use]
     pub fn tunnel_problem(&self) -> Option<&str> {
         self.labels.get(NO_TUNNEL).map(String::as_str)

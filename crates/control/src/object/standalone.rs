@@ -2,15 +2,11 @@
 
 use std::net::IpAddr;
 
-use formats::Format;
 use model::spec::Labels;
 use model::{Id, Protocol};
 use serde::{Deserialize, Serialize};
 
 use super::Meta;
-
-/// The first format with [`NodeContainers`].
-pub const CONTAINERS_SINCE: Format = Format::new(8);
 
 /// The running standalone containers of a node that publish ports. They are not part of the node, whose version would
 /// change with each start of one.

@@ -27,7 +27,7 @@ use crate::scheduler::node_for_all;
 use crate::state::State;
 use crate::template::Facts;
 use crate::time::Time;
-use crate::volumes::{VOLUME_CHECKS_SINCE, claim, claimants};
+use crate::volumes::{claim, claimants};
 
 /// Time for [`MoveState::Verifying`], besides that for the files.
 const PAUSE_MARGIN: Duration = Duration::from_secs(60);
@@ -125,7 +125,7 @@ fn advance(draft: &mut Draft, (id, to): (Id, Id), group: &[Arc<Volume>]) {
 /// Makes the target the owner.
 fn hand_over(draft: &mut Draft, group: &[Arc<Volume>]) {
     let sources: BTreeSet<_> = group.iter().filter_map(|it| it.owner).collect();
-    let can_return = draft.format() >= VOLUME_CHECKS_SINCE && sources.len() == 1;
+    let can_return = sources.len() == 1;
     let from = sources.first().copied().filter(|_| can_return);
     replace(draft, &readers(draft, group));
     for volume in group {
@@ -209,7 +209,6 @@ pub(crate) fn end(draft: &mut Draft, id: Id, reason: Option<&str>) {
 
 pub(super) fn fail(draft: &mut Draft, volume: Id, target: Option<Id>, reason: String) {
     let time = draft.time();
-    let target = target.filter(|_| draft.format() >= VOLUME_CHECKS_SINCE);
     draft.change(volume, |it: &mut Volume| {
         let (count, mut targets) = it
             .failure
@@ -337,9 +336,7 @@ pub(crate) fn begin(draft: &mut Draft, group: &[Arc<Volume>], to: Id) {
 /// The processes of the volumes' tasks as they would be on a node, without their variables.
 fn processes(state: &State, group: &[Arc<Volume>], node: Id) -> Vec<Process> {
     let on_node = |task: &Task| {
-        let node = state
-            .get::<Node>(node)
-            .filter(|_| state.format() >= VOLUME_CHECKS_SINCE)?;
+        let node = state.get::<Node>(node)?;
         let service = state.get::<Service>(task.service)?;
         let process = Facts {
             task,

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use formats::Format;
 use model::Id;
 
 use super::fit::misfit;
@@ -10,11 +9,9 @@ use super::node_info::NodeInfo;
 use crate::object::{Service, Task, TaskState, is_placed};
 use crate::state::State;
 
-const SINCE: Format = Format::new(9);
-
 /// Those of a group of equal tasks that have found no node only because other tasks keep their numbers.
 pub(super) fn crowded(state: &State, hosts: &[NodeInfo], group: &[Arc<Task>]) -> Vec<Id> {
-    let first = group.first().filter(|_| state.format() >= SINCE);
+    let first = group.first();
     let Some((first, port)) =
         first.and_then(|it| Some((it, it.endpoint.ports.iter().find(|it| it.is_per_task())?)))
     else {

@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use formats::Format;
 use model::persistent::{changed_keys, changes};
 use model::spec::{Availability, Resources};
-use model::subnet::{NARROW_GATEWAY_PREFIX, WIDE_GATEWAY_PREFIX, gateway_capacity};
+use model::subnet::{WIDE_GATEWAY_PREFIX, gateway_capacity};
 use model::{Id, Port, Protocol, PublishMode};
 
 use super::{is_placed, is_wanted};
@@ -14,9 +13,6 @@ use crate::State;
 use crate::encryption::EncryptedNetworks;
 use crate::object::Table;
 use crate::object::{Network, Node, Task};
-
-/// Nodes of earlier formats refuse a gateway block that overlaps another.
-const WIDE_GATEWAYS_SINCE: Format = Format::new(9);
 
 /// Free resources of a node.
 #[derive(Debug, PartialEq)]
@@ -81,7 +77,6 @@ pub(super) struct NodeInfo {
     internal: Arc<BTreeSet<Id>>,
     /// Number of tasks with a gateway address, including those that are shutting down.
     gateways: usize,
-    max_gateways: usize,
     tasks: u64,
     /// Number of tasks of the present service.
     pub(super) of_service: u64,
@@ -98,7 +93,6 @@ impl NodeInfo {
         node: &Arc<Node>,
         encrypted: &Arc<EncryptedNetworks>,
         internal: &Arc<BTreeSet<Id>>,
-        max_gateways: usize,
     ) -> Self {
         let can_encrypt = encrypted.is_empty()
             || node.description.tunnel().is_some() && node.description.tunnel_problem().is_none();
@@ -114,7 +108,6 @@ impl NodeInfo {
             },
             internal: internal.clone(),
             gateways: 0,
-            max_gateways,
             tasks: 0,
             of_service: 0,
             replaced: 0,
@@ -129,7 +122,7 @@ impl NodeInfo {
 
     /// Whether the task needs a gateway address, and the node has none left.
     pub(super) fn is_full_for(&self, task: &Task) -> bool {
-        self.gateways >= self.max_gateways && self.needs_gateway(task)
+        self.gateways >= gateway_capacity(WIDE_GATEWAY_PREFIX) && self.needs_gateway(task)
     }
 
     fn needs_gateway(&self, task: &Task) -> bool {
@@ -185,7 +178,6 @@ pub(super) struct NodeSet {
     all: Vec<NodeInfo>,
     nodes: Table<Node>,
     tasks: Table<Task>,
-    max_gateways: usize,
     encrypted: Arc<EncryptedNetworks>,
     internal: Arc<BTreeSet<Id>>,
 }
@@ -202,17 +194,8 @@ impl NodeSet {
         let encrypted = Arc::new(state.encrypted_networks());
         let internal = state.all::<Network>().filter(|it| it.spec.internal);
         let internal = Arc::new(internal.map(|it| it.id).collect());
-        let max_gateways = gateway_capacity(if state.format() < WIDE_GATEWAYS_SINCE {
-            NARROW_GATEWAY_PREFIX
-        } else {
-            WIDE_GATEWAY_PREFIX
-        });
-        if self.max_gateways != max_gateways
-            || self.encrypted != encrypted
-            || self.internal != internal
-        {
+        if self.encrypted != encrypted || self.internal != internal {
             *self = Self {
-                max_gateways,
                 encrypted,
                 internal,
                 ..Self::default()
@@ -225,7 +208,7 @@ impl NodeSet {
             .chain(changed_keys(&self.nodes, &state.tables.nodes));
         for id in BTreeSet::from_iter(changed) {
             let info = state.get(id).map(|node| {
-                let mut info = NodeInfo::new(node, &self.encrypted, &self.internal, max_gateways);
+                let mut info = NodeInfo::new(node, &self.encrypted, &self.internal);
                 state
                     .tasks_on(id)
                     .filter(|it| is_placed(it))

@@ -91,9 +91,6 @@ fn a_node_gets_no_more_tasks_than_it_has_gateway_addresses() {
     let web = service(10, "web", 1022);
     add(&mut world, &web, 1022);
     schedule(&mut world);
-    assert_eq!(counts(&world, &web), [253]);
-    world.decide(|draft| draft.raise(formats::Format::new(9)));
-    schedule(&mut world);
     assert_eq!(counts(&world, &web), [1021]);
     let waiting = world.state.all::<Task>().find(|it| it.node.is_none());
     let why = "no suitable node (no gateway address left on 1 node)";

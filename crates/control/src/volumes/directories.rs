@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use model::Id;
 use model::spec::{Constraint, Mode, Mount, ServiceSpec, Source};
 
-use super::VOLUME_CHECKS_SINCE;
 use super::claim::{mounts, writes_any, written_paths};
 use super::unnamed::keeps_unnamed;
 use crate::draft::Draft;
@@ -20,8 +19,7 @@ const MAX_PATHS: usize = 64;
 pub(crate) fn note(draft: &mut Draft, task: &Task) {
     let service = draft.get::<Service>(task.service);
     let is_tied = |it: &Service| it.spec.tie().is_some() && it.generation == task.generation;
-    let Some(service) = service.filter(|it| is_tied(it) && draft.format() >= VOLUME_CHECKS_SINCE)
-    else {
+    let Some(service) = service.filter(|service| is_tied(service)) else {
         return;
     };
     let paths = mounts(&task.spec).filter_map(|mount| match &mount.source {

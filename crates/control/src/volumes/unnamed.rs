@@ -7,7 +7,6 @@ use std::sync::Arc;
 use model::Id;
 use model::spec::{Mode, ServiceSpec, Source, TaskSpec, unnamed_volume};
 
-use super::VOLUME_CHECKS_SINCE;
 use super::claim::{ScopeLabel, mounts};
 use crate::draft::Draft;
 use crate::object::{
@@ -186,7 +185,7 @@ pub(crate) fn return_warning(state: &State, spec: &ServiceSpec) -> Option<String
     })
 }
 
-/// Notes the paths that a node reports for a task of the service, once the format has them. Returns whether any is new.
+/// Notes the paths that a node reports for a task of the service. Returns whether any is new.
 pub(crate) fn note(draft: &mut Draft, service: Id, paths: &[String]) -> bool {
     let Some(known) = draft.get::<Service>(service).map(|it| &it.unnamed_volumes) else {
         return false;
@@ -199,7 +198,7 @@ pub(crate) fn note(draft: &mut Draft, service: Id, paths: &[String]) -> bool {
         .cloned()
         .collect();
     let has_new = !new.is_empty();
-    if has_new && draft.format() >= VOLUME_CHECKS_SINCE {
+    if has_new {
         draft.change(service, |it: &mut Service| it.unnamed_volumes.extend(new));
     }
     has_new

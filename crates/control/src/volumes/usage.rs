@@ -15,7 +15,7 @@ use crate::state::State;
 pub struct VolumeUsers<'a> {
     by_name: BTreeMap<String, Vec<&'a Service>>,
     by_template: Vec<(DataMount<'a>, &'a Service)>,
-    /// Services without tasks, whose replicas may have left unnamed volumes; all while the format does not record those.
+    /// Services without tasks, whose replicas may have left unnamed volumes.
     stopped: Vec<&'a Service>,
 }
 
@@ -28,9 +28,7 @@ impl<'a> VolumeUsers<'a> {
                 .into_iter()
                 .chain(service.previous.as_deref());
             let mounts = specs.flat_map(|it| claim::named_mounts(&it.task));
-            if service.spec.mode == (Mode::Replicated { replicas: 0 })
-                || state.format() < super::VOLUME_CHECKS_SINCE
-            {
+            if service.spec.mode == (Mode::Replicated { replicas: 0 }) {
                 users.stopped.push(service);
             }
             let (templates, plain): (Vec<_>, Vec<_>) =

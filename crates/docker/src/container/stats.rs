@@ -129,7 +129,7 @@ pub(crate) async fn top(
     if table.is_ok() || options.is_some() {
         return Ok(Json(table?));
     }
-    // The node has no ps(1), or runs release 0.8.
+    // The node has no ps(1).
     let processes = engine.client.processes(&name).await?.into_iter();
     let rows = processes.map(|it| vec![it.uid.to_string(), it.pid.to_string(), it.command]);
     Ok(Json(ProcessTable {

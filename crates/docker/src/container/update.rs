@@ -43,7 +43,6 @@ pub(crate) async fn update(
     if (&after.cgroup, &after.docker) != (&before.cgroup, &before.docker) {
         warnings = client.update_container(&name, &after).await?.warnings;
     } else if after != before {
-        // Nodes of release 0.8 have only this operation.
         client.limit_container(&name, &after.resources).await?;
     }
     if let Some(policy) = policy {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Body, Table};
 
-/// A node's record of its tasks behind published ports. Nodes of 0.9.0 have none, and forward no reply without a flow.
+/// A node's record of its tasks behind published ports.
 /// Nodes exchange this type: it cannot change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Offer {

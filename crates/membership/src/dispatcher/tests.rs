@@ -161,9 +161,8 @@ async fn a_node_gets_its_task_once_it_has_no_problem_and_reports_its_status() {
 }
 
 #[tokio::test]
-async fn containers_that_are_reported_during_an_upgrade_are_stored_after_it() {
+async fn reported_containers_are_stored_until_they_have_gone() {
     let leader = Leader::start().await;
-    assert!(leader.manager.state().format() < CONTAINERS_SINCE);
     let mut session = leader.session().await.unwrap();
     let container = StandaloneContainer {
         id: Id::new(9),
@@ -178,9 +177,6 @@ async fn containers_that_are_reported_during_an_upgrade_are_stored_after_it() {
         .send(&FromNode::Containers(vec![container]))
         .await
         .unwrap();
-    sender.send(&description("")).await.unwrap();
-    leader.until(|it| it.format() >= CONTAINERS_SINCE).await;
-    sender.send(&FromNode::Heartbeat).await.unwrap();
     leader.until(has_containers).await;
     sender
         .send(&FromNode::Containers(Vec::new()))

@@ -17,8 +17,6 @@ use super::{KEEPALIVE, LogBroker, QUEUE};
 use node::host::now;
 
 const NANOSECONDS_PER_MILLISECOND: u64 = 1_000_000;
-/// Earlier nodes take a task without a process for one that has ended.
-const AWAITS_LAUNCH_SINCE: formats::Format = formats::Format::new(9);
 
 pub(super) struct Reader<'a> {
     broker: &'a LogBroker,
@@ -148,13 +146,7 @@ impl<'a> Reader<'a> {
     fn request(&mut self) -> Vec<Source> {
         let state = self.manager.state();
         let mut requests: BTreeMap<(Id, u64), BTreeSet<Id>> = BTreeMap::new();
-        let may_be_starting = !self.query.follow || state.format() >= AWAITS_LAUNCH_SINCE;
-        let first = if may_be_starting {
-            TaskState::Starting
-        } else {
-            TaskState::Running
-        };
-        for (node, task) in started(&state, self.query.source, first) {
+        for (node, task) in started(&state, self.query.source) {
             // The client has been told once that the node is missing.
             let must_wait = self.is_caught_up && !self.broker.is_reachable(node);
             if must_wait || self.requested.contains_key(&task) {
@@ -192,10 +184,10 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Nodes and tasks of a query, without the tasks before the state `first`.
-fn started(state: &State, source: LogSource, first: TaskState) -> Vec<(Id, Id)> {
+/// Nodes and tasks of a query, without the tasks that have not begun to start.
+fn started(state: &State, source: LogSource) -> Vec<(Id, Id)> {
     let place = |task: &Arc<Task>| {
-        let has_started = task.status.state >= first;
+        let has_started = task.status.state >= TaskState::Starting;
         Some((task.node.filter(|_| has_started)?, task.id))
     };
     match source {

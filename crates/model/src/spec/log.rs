@@ -72,13 +72,6 @@ const OPTIONS: [(&str, &str); 7] = [
 ];
 /// Options of all drivers: attributes of lines, delivery, and the files that are kept beside another log.
 const COMMON: &str = "labels labels-regex env env-regex tag mode max-buffer-size cache-disabled cache-max-size cache-max-file cache-compress";
-/// Options that nodes before 0.10.0 refuse.
-const RECENT: [&str; 4] = [
-    "syslog-format",
-    "fluentd-read-timeout",
-    "fluentd-async-reconnect-interval",
-    "cache-compress",
-];
 /// Options that have no effect when they are true, and why.
 const WARNED: [(&str, &str); 2] = [("compress", UNCOMPRESSED), ("cache-compress", UNCOMPRESSED)];
 const UNCOMPRESSED: &str = "rotated files are not compressed";
@@ -157,12 +150,6 @@ impl LogSpec {
     pub fn max_files(&self) -> Option<u32> {
         let text = self.option("max-file").or(self.option("cache-max-file"));
         text?.parse().ok().filter(|count| *count > 0)
-    }
-
-    /// Whether it has an option that nodes before 0.10.0 refuse.
-    #[must_use]
-    pub fn has_recent_option(&self) -> bool {
-        RECENT.iter().any(|it| self.options.contains_key(*it))
     }
 
     /// A warning for each option that has no effect.
@@ -273,7 +260,7 @@ fn boolean(text: &str) -> Option<bool> {
 }
 
 fn bytes(text: &str) -> Option<u64> {
-    // Managers accept only what nodes of 0.9.0 read, which know neither a sign nor petabytes.
+    // Managers accept only what nodes of 0.10.0 read, which refuse a sign and petabytes.
     let size = parse_size(text).ok()?;
     (size > 0 && !text.contains(['+', 'p', 'P'])).then_some(size)
 }

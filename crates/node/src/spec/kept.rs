@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use api::cluster as wire;
 use control::{Config, FindError, Secret, State, Stored};
-use formats::Format;
 use model::spec::{
     BadCapability, BadConstraint, BadObjectName, Capabilities, DataFile, EndpointSpec, Health,
     NetworkSpec, NetworkUse, NodeSpec, Placement, Platform, Process, PublishSpec, Resources,
@@ -74,9 +73,6 @@ pub enum BadSpec {
     Capability(#[from] BadCapability),
 }
 
-/// The first format with what clients of Docker have stated.
-const DOCKER_SINCE: Format = Format::new(5);
-
 /// A service that refers to what there is in `state`.
 pub fn service(state: &State, spec: &wire::ServiceSpec) -> Result<ServiceSpec, BadSpec> {
     let algorithm = (spec.algorithm.as_deref(), Algorithm::DEFAULT_VIP);
@@ -90,8 +86,6 @@ pub fn service(state: &State, spec: &wire::ServiceSpec) -> Result<ServiceSpec, B
         return Err(BadSpec::SwapWithoutMemory);
     }
     let ports = spec.ports.iter().map(publish);
-    // Nodes of earlier releases cannot keep it.
-    let docker = (state.format() >= DOCKER_SINCE).then(|| spec.docker.clone());
     Ok(ServiceSpec {
         name: parse_name(&spec.name)?,
         labels: spec.labels.clone(),
@@ -104,7 +98,7 @@ pub fn service(state: &State, spec: &wire::ServiceSpec) -> Result<ServiceSpec, B
         },
         update: update(&spec.update),
         rollback: update(&spec.rollback),
-        docker: docker.flatten().unwrap_or_default(),
+        docker: spec.docker.clone().unwrap_or_default(),
     })
 }
 
@@ -173,7 +167,7 @@ fn task(state: &State, spec: &wire::TaskSpec) -> Result<TaskSpec, BadSpec> {
     let mut process = Process {
         secrets: secrets.collect::<Result<_, _>>()?,
         configs: configs.collect::<Result<_, _>>()?,
-        ..process(spec, capabilities(state, spec)?)
+        ..process(spec, capabilities(spec)?)
     };
     if let Some(container) = &mut process.container {
         container.host_access.has_host_network = is_on_host;
@@ -211,12 +205,9 @@ fn process(spec: &wire::TaskSpec, capabilities: Capabilities) -> Process {
     }
 }
 
-/// Capabilities of a task. Only one set is valid if nodes of release 0.1 may run it.
-fn capabilities(state: &State, spec: &wire::TaskSpec) -> Result<Capabilities, BadCapability> {
+/// Capabilities of a task.
+fn capabilities(spec: &wire::TaskSpec) -> Result<Capabilities, BadCapability> {
     let (add, drop) = (spec.cap_add.as_deref(), spec.cap_drop.as_deref());
-    if add.or(drop).is_none() && state.format() == Format::FIRST {
-        return Ok(Capabilities::UNLIMITED);
-    }
     Capabilities::read(add.unwrap_or_default(), drop.unwrap_or_default())
 }
 

@@ -47,8 +47,6 @@ impl Log {
                 let transaction = transaction.at(self.clock.now());
                 wire::encode(format, name, &self.propose(transaction).await.map(drop))
             }
-            // The first release does not answer this.
-            Request::Presence if format == Format::FIRST => Vec::new(),
             Request::Presence => {
                 let leads = self.leadership.borrow().is_leader();
                 wire::encode(format, name, &leads)

@@ -215,16 +215,14 @@ async fn another_leads_within_two_seconds_after_the_leader_has_gone() {
 async fn followers_become_candidates_in_turn_after_the_leaders_process_has_ended() {
     let cluster = Cluster::of(3).await;
     let (old, followers) = (cluster.leader().await, cluster.followers().await);
-    for (format, found) in [
-        (Format::FIRST, LeaderProbe::NoAnswer),
-        (Format::NEWEST, LeaderProbe::Leads),
-    ] {
-        let way = (&*old.transport, format);
-        assert_eq!(probe_leader(&followers[0].raft, way).await, found);
-    }
+    let way = (&*old.transport, Format::NEWEST);
+    assert_eq!(
+        probe_leader(&followers[0].raft, way).await,
+        LeaderProbe::Leads
+    );
     cluster.kill(old.id);
     for (log, place) in followers.iter().zip(0..) {
-        let found = probe_leader(&log.raft, (&*log.transport, Format::FIRST)).await;
+        let found = probe_leader(&log.raft, (&*log.transport, Format::NEWEST)).await;
         assert_eq!(found, LeaderProbe::Ended(place));
     }
     add(&cluster.leader().await, 7).await.unwrap();
@@ -274,7 +272,9 @@ async fn a_minority_refuses_within_three_seconds_and_says_why() {
     followers.iter().for_each(|log| cluster.cut(log.id));
     for log in [&leader, &followers[0]] {
         let begin = Instant::now();
-        let (written, read) = tokio::join!(add(log, 7), log.barrier());
+        // A follower that is cut off keeps its leader, so `propose` would only name that.
+        let writing = log.submit(secret(&State::default(), 7));
+        let (written, read) = tokio::join!(writing, log.barrier());
         assert_eq!(read, Err(Unavailable::NoQuorum));
         let text = written.unwrap_err().to_string();
         assert!(text.ends_with("Make sure more than half of the managers are online."));

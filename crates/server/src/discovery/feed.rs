@@ -266,23 +266,18 @@ impl Source {
         let query = CatalogQuery {
             addresses: self.addresses.clone(),
         };
-        if let Ok(mut changes) = self.node.managers().catalog_changes(&query).await {
-            let mut known = Catalog::default();
-            while let Some(change) = changes.next().await? {
-                known.apply(change);
-                self.take(known.clone());
-            }
-            return Ok(());
-        }
-        // Managers before 0.10.0 send whole catalogs only.
-        let feed = self.node.managers().catalog(&query).await;
-        if feed.as_ref().is_err_and(|it| it.status() == Some(404)) {
+        let changes = self.node.managers().catalog_changes(&query).await;
+        if changes
+            .as_ref()
+            .is_err_and(|error| error.status() == Some(404))
+        {
             // The network has been removed.
             self.clear();
         }
-        let mut feed = feed?;
-        while let Some(catalog) = feed.next().await? {
-            self.take(catalog);
+        let (mut changes, mut known) = (changes?, Catalog::default());
+        while let Some(change) = changes.next().await? {
+            known.apply(change);
+            self.take(known.clone());
         }
         Ok(())
     }

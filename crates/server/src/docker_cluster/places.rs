@@ -125,7 +125,7 @@ impl Places {
             return Ok(());
         }
         let text = format!(
-            "the containers of {} are not known: it does not answer, or runs an earlier release",
+            "the containers of {} are not known: it does not answer",
             self.silent.join(", ")
         );
         Err(Error::new(StatusCode::SERVICE_UNAVAILABLE, text))

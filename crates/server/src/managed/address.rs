@@ -264,9 +264,6 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Creation
     let ports = read_ports(spec.ports.as_deref())?;
     let creating = manager.command(|draft| {
         command::create_address(draft, address, stored.clone())?;
-        if ports.listed().is_empty() && draft.format() < command::ADDRESS_PORTS_SINCE {
-            return Ok(stored.clone());
-        }
         command::set_address_ports(draft, address, ports.clone())
     });
     creating.await?;

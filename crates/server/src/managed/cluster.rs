@@ -24,10 +24,6 @@ use membership::{self as cluster, Membership, MembershipError, RequestedAddresse
 use model::chain;
 use node::host::now;
 
-/// The first format that keeps the URL of a store.
-const DISCOVERY_SINCE: formats::Format = formats::Format::new(8);
-/// The first format that keeps the settings of Docker's clients.
-const DOCKER_SINCE: formats::Format = formats::Format::new(8);
 /// How long a node's manager and its gossip may take to begin after it has entered a cluster.
 const LONGEST_START: Duration = Duration::from_secs(10);
 
@@ -214,14 +210,7 @@ pub(crate) async fn update(
         state = manager.latest().await?;
     }
     let cluster = state.cluster().ok_or(Refusal::NoCluster)?;
-    let mut wanted = changed(cluster.spec.clone(), change.spec.clone())?;
-    if state.format() < DOCKER_SINCE {
-        wanted.docker.clear();
-    }
-    if state.format() < DISCOVERY_SINCE && !wanted.discovery.is_empty() {
-        let text = "--discovery needs every node of the cluster to run a newer release of netd";
-        return Err(Refusal::Unusable(text.to_owned()));
-    }
+    let wanted = changed(cluster.spec.clone(), change.spec.clone())?;
     let updating =
         manager.command(|draft| command::update_cluster(draft, change.version, wanted.clone()));
     updating.await?;

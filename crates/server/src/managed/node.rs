@@ -11,7 +11,6 @@ use tokio::time::sleep;
 
 use super::address::departure;
 use super::spec::{self, Same as _};
-use super::volume::upgrade::Unprotected;
 use super::{take, timestamp};
 use crate::ThisNode;
 use crate::refusal::Refusal;
@@ -89,13 +88,10 @@ pub(crate) async fn update(
     let manager = agent.manager()?;
     let wanted = spec::node(change.spec.clone());
     let state = manager.state();
-    let id = state.find::<control::Node>(name).ok().map(|it| it.id);
-    let unprotected = Unprotected::find(agent, &state, |_, task| task.node == id).await;
     let addresses = super::address::reports(agent, &state);
     let updating = manager.command(|draft| {
         let node = draft.find::<control::Node>(name)?;
         command::update_node(draft, node.id, change.version, wanted.clone())?;
-        unprotected.check(draft)?;
         let losses = command::address_losses(draft, &node, &addresses);
         if strict {
             command::AddressLoss::check(&losses)?;

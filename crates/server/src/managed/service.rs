@@ -4,7 +4,6 @@ use api::cluster::{Change, Scale, Service, ServicePort, ServiceSpec, ServiceVip,
 use api::{Accepted, Caller};
 use control::command::{self, Rollback};
 use control::{Draft, State, TaskState, UpdateState};
-use formats::Format;
 use images::Name;
 use model::Id;
 use model::spec::{Capabilities, Container, FOLLOWS_TAG_LABEL, Mode};
@@ -17,9 +16,6 @@ use crate::Handle;
 use crate::ThisNode;
 use crate::refusal::Refusal;
 use crate::server::run_on;
-
-/// First format in which mounts have labels for their volumes.
-const VOLUME_LABELS_SINCE: Format = Format::new(7);
 
 pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Service>, Refusal> {
     let state = agent.manager()?.latest().await?;
@@ -49,12 +45,6 @@ pub(super) fn accept(
     if let Some(container) = &spec.task.process.container {
         runtime::check_log_patterns(&container.log)
             .map_err(|error| Refusal::Unusable(error.to_string()))?;
-    }
-    // Every stack labels its volumes, and has to deploy during an upgrade, too.
-    if state.format() < VOLUME_LABELS_SINCE
-        && let Some(container) = &mut spec.task.process.container
-    {
-        container.clear_volume_labels();
     }
     Ok(spec)
 }
@@ -367,9 +357,8 @@ pub(crate) async fn scale(
         let mut spec = now.spec.clone();
         spec.mode = mode;
         let before = State::clone(draft);
-        let mut warning = None;
         if scale.keep_previous {
-            warning = command::adjust_service(draft, now.id, spec.clone())?;
+            command::adjust_service(draft, now.id, spec.clone())?;
         } else {
             command::update_service(
                 draft,
@@ -381,10 +370,9 @@ pub(crate) async fn scale(
         }
         existing.apply(draft, now.id)?;
         command::check_obstacles(&before, draft, &spec)?;
-        Ok((conclude(draft, &before, now.id), warning))
+        Ok(conclude(draft, &before, now.id))
     });
-    let (mut accepted, warning) = scaling.await?;
-    accepted.warnings.extend(warning);
+    let mut accepted = scaling.await?;
     accepted.warnings.extend(existing.into_warnings());
     Ok(accepted)
 }
@@ -398,13 +386,12 @@ pub(crate) async fn restart(agent: &ThisNode, name: &str) -> Result<Accepted, Re
         let now = draft.find::<control::Service>(&found.id.to_string())?;
         let (before, mut spec) = (State::clone(draft), now.spec.clone());
         spec.task.force = spec.task.force.wrapping_add(1);
-        let warning = command::adjust_service(draft, now.id, spec.clone())?;
+        command::adjust_service(draft, now.id, spec.clone())?;
         existing.apply(draft, now.id)?;
         command::check_obstacles(&before, draft, &spec)?;
-        Ok((conclude(draft, &before, now.id), warning))
+        Ok(conclude(draft, &before, now.id))
     });
-    let (mut accepted, warning) = restarting.await?;
-    accepted.warnings.extend(warning);
+    let mut accepted = restarting.await?;
     let moved = found
         .spec
         .task

@@ -23,7 +23,6 @@ use raft::{Manager, NotDone};
 use tokio::time::timeout;
 
 use super::volume::existing::{self, Existing};
-use super::volume::upgrade::Unprotected;
 use super::{gather, service, timestamp};
 use crate::ThisNode;
 use crate::refusal::Refusal;
@@ -91,7 +90,7 @@ pub(crate) async fn plan(
                 .for_each(|it| draft.remove::<Task>(it.id));
         }
     }
-    let existing = existing(agent, &state, name, &wanted, step).await?;
+    let existing = existing(agent, &state, &wanted, step).await?;
     report
         .warnings
         .extend(deploy(&mut draft, name, (&wanted, step), &existing).map_err(NotDone::from)?);
@@ -132,7 +131,7 @@ pub(crate) async fn apply(
     inherited.extend(super::swarm_claims::check(agent, &state, &wanted.services).await?);
     let mut pinned = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
     pinned.warnings.extend(inherited);
-    let existing = existing(agent, &state, name, &wanted, step).await?;
+    let existing = existing(agent, &state, &wanted, step).await?;
     let hold = step.hold.as_deref().map(hold::id).transpose()?;
     let deploying = change(&manager, name, |draft| {
         command::check_hold(draft, name, hold)?;
@@ -186,17 +185,9 @@ fn deploy(
 async fn existing(
     agent: &ThisNode,
     state: &State,
-    name: &str,
     wanted: &Revision,
     step: &StackStep,
 ) -> Result<Existing, Refusal> {
-    let is_pruned = |it: &Service, _: &Task| {
-        step.prune
-            && stack_of(&it.spec.labels) == Some(name)
-            && wanted.services.iter().all(|spec| spec.name != it.spec.name)
-    };
-    let unprotected = Unprotected::find(agent, state, is_pruned).await;
-    unprotected.check_stop(state).map_err(NotDone::from)?;
     let specs = wanted
         .services
         .iter()
@@ -261,10 +252,6 @@ pub(crate) async fn roll_back(
     if stack_members::<Service>(&state, name).is_empty() {
         return Err(not_found(name));
     }
-    let unprotected = Unprotected::find(agent, &state, |it, _| {
-        stack_of(&it.spec.labels) == Some(name)
-    })
-    .await;
     let hold = hold.as_deref().map(hold::id).transpose()?;
     let scope = if force {
         RollbackScope::Any
@@ -273,8 +260,7 @@ pub(crate) async fn roll_back(
     };
     let rolling_back = change(&manager, name, |draft| {
         command::check_hold(draft, name, hold)?;
-        let remarks = command::roll_back_stack(draft, name, scope)?;
-        unprotected.check(draft).map(|()| remarks)
+        command::roll_back_stack(draft, name, scope)
     });
     match rolling_back.await {
         Err(NotDone::Refused(error @ CommandError::Stack(StackRefusal::NoRevision(_)))) => {
@@ -290,10 +276,6 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<StackReport, 
     if report::changes(&before, &State::default(), name, Values::Hidden).is_empty() {
         return Err(not_found(name));
     }
-    let unprotected = Unprotected::find(agent, &before, |it, _| {
-        stack_of(&it.spec.labels) == Some(name)
-    })
-    .await;
     let removing = change(&manager, name, |draft| {
         Ok(StackRemarks {
             warnings: command::remove_stack_services(draft, name),
@@ -301,7 +283,6 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<StackReport, 
         })
     });
     let mut report = removing.await?;
-    report.warnings.extend(unprotected.losses(&before));
     report
         .warnings
         .extend(wait_for_tasks(&manager, &before, name).await);

@@ -1,7 +1,6 @@
 //! Volumes of all nodes, and their owners.
 
 pub(super) mod existing;
-pub(super) mod upgrade;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -287,11 +286,9 @@ pub(crate) async fn move_to(
     node: &str,
 ) -> Result<VolumeOwner, Refusal> {
     let manager = agent.manager()?;
-    let unprotected = upgrade::Unprotected::of_volume(agent, &manager.state(), name).await;
     let moving = manager.command(|draft| {
         let to = find_node(draft, node)?;
         command::move_volume(draft, name, to)?;
-        unprotected.check(draft)?;
         Ok(ownership(draft, VolumeUsers::of(draft).naming(name), name))
     });
     moving.await?
@@ -450,36 +447,16 @@ pub(crate) async fn import(
         }
         return Ok(imported);
     };
-    let owned = |state: &State| {
-        state
-            .named::<Volume>(name)
-            .filter(|it| it.owner == Some(node))
-            .cloned()
-    };
-    let before = owned(&state);
-    if before.as_ref().is_some_and(|it| it.moving.is_some()) {
+    let before = state
+        .named::<Volume>(name)
+        .filter(|volume| volume.owner == Some(node));
+    if before.is_some_and(|volume| volume.moving.is_some()) {
         return Err(Refusal::Busy(format!("volume {name} is moving")));
-    }
-    if before.is_some() {
-        let unprotected = upgrade::Unprotected::of_volume(agent, &state, name).await;
-        unprotected
-            .check_stop(&state)
-            .map_err(raft::NotDone::from)?;
     }
     let imported = client(agent, node).import_volume(name, archive).await;
     let imported = imported.map_err(refused(&state, node))?;
     if before.is_none() {
         own(node).await?;
-    } else if state.format() < control::VOLUME_CHECKS_SINCE {
-        // The owner may have lost its marker with the files, and a release before 0.10.0 does not write it anew.
-        let renewing = manager.command(|draft| match owned(draft) {
-            Some(_) => command::recover_volume(draft, name, Some(node)).map(|_| true),
-            None => Ok(false),
-        });
-        if !renewing.await? {
-            let text = format!("volume {name} has moved during the import: repeat it");
-            return Err(Refusal::Busy(text));
-        }
     }
     Ok(imported)
 }

@@ -40,6 +40,17 @@ pub(in crate::run) async fn upgrade(
             target.release()
         )));
     }
+    if let Some((node, next)) = nodes.iter().find_map(|node| {
+        Some((
+            node,
+            skipped_release(&node.engine_version, target.release())?,
+        ))
+    }) {
+        return Err(Failure::Over(format!(
+            "{} runs {}, and a cluster mixes only with the release before: upgrade to {next} first",
+            node.name, node.engine_version
+        )));
+    }
     let steps = all(
         nodes.into_iter().map(|it| Step::new(it, args, &packages)),
         "no node was changed",
@@ -120,6 +131,17 @@ pub(in crate::run) async fn upgrade(
         ))),
         None => say(&[format!("All nodes run {}.", target.version)], out),
     }
+}
+
+/// The release after `present`, if an upgrade to `target` would skip it.
+fn skipped_release(present: &str, target: &str) -> Option<String> {
+    let (present, target) = (numbers(present), numbers(target));
+    let (&[major, minor, ..], &[target_major, target_minor, ..]) = (&present[..], &target[..])
+    else {
+        return None;
+    };
+    let next = minor.saturating_add(1);
+    (major == target_major && target_minor > next).then(|| format!("{major}.{next}.0"))
 }
 
 /// Waits until these nodes pass `doctor`, all nodes are ready, and all services have their tasks. A comparison with the
@@ -228,5 +250,27 @@ impl<'a> Step<'a> {
         (state == "active")
             .then_some(())
             .ok_or_else(|| Failure::Over(format!("its netd is {state}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_upgrade_skips_no_release() {
+        for (present, target, skipped) in [
+            ("0.9.0", "0.11.0", Some("0.10.0")),
+            ("0.8.2", "0.11.0", Some("0.9.0")),
+            ("0.10.0", "0.11.3", None),
+            ("0.11.0", "0.10.0", None),
+            ("", "0.11.0", None),
+        ] {
+            assert_eq!(
+                skipped_release(present, target).as_deref(),
+                skipped,
+                "{present}"
+            );
+        }
     }
 }

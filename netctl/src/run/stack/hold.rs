@@ -15,10 +15,9 @@ const RENEW: Duration = Duration::from_secs(5);
 /// Interval of attempts while another client holds the stack.
 const RETRY: Duration = Duration::from_millis(500);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Hold {
-    /// `None` if the cluster is too old for holds.
-    pub(super) id: Option<String>,
+    pub(super) id: String,
     /// Whether another client has held the stack meanwhile.
     pub(super) has_waited: bool,
 }
@@ -33,10 +32,7 @@ pub(super) async fn holding<'a>(
 ) -> Result<(), Failure> {
     let stack = console.outcome.name.clone();
     let hold = take(client, waiting, force_data, console).await?;
-    let Some(id) = hold.id.clone() else {
-        console.warn("other deploys of the stack are not kept out, and unnamed volumes may not pass to new tasks, until every node runs this release of netd".to_owned());
-        return work(hold, console).await;
-    };
+    let id = hold.id.clone();
     let renewing = async {
         loop {
             sleep(RENEW).await;
@@ -79,17 +75,13 @@ async fn take(
     let (start, limit) = (Instant::now(), Duration::from_millis(waiting.timeout));
     let mut has_waited = false;
     loop {
-        let reason = match client.hold_stack(&console.outcome.name, &request).await {
-            Ok(StackHold::Held(id)) => {
-                return Ok(Hold {
-                    id: Some(id),
-                    has_waited,
-                });
+        let reason = match client.hold_stack(&console.outcome.name, &request).await? {
+            StackHold::Held(id) => return Ok(Hold { id, has_waited }),
+            StackHold::Refused(reason) => reason,
+            StackHold::None => {
+                let text = "the managers grant no hold of the stack: finish the upgrade that `netctl cluster inspect` shows";
+                return Err(Failure::Over(text.to_owned()));
             }
-            Ok(StackHold::Refused(reason)) => reason,
-            Ok(StackHold::None) => return Ok(Hold::default()),
-            Err(error) if error.status() == Some(404) => return Ok(Hold::default()),
-            Err(error) => return Err(error.into()),
         };
         if !limit.is_zero() && start.elapsed() > limit {
             return Err(Failure::Over(format!(

@@ -32,7 +32,7 @@ impl Plan {
     ) -> Result<(Self, Snapshot), Failure> {
         let before = Snapshot::read(client, &project.name).await?;
         let history = match client.stack_history(&project.name, false).await {
-            // The stack is new, or netd is of a release without the route.
+            // The stack is new.
             Err(error) if error.status() == Some(404) => api::StackHistory::default(),
             history => history?,
         };
@@ -103,18 +103,9 @@ impl Plan {
         ))
     }
 
-    /// Names the deploy's hold in its steps. A cluster with holds also knows the labels of dependencies and addresses.
-    pub(super) fn hold(&mut self, hold: Option<String>) -> Result<(), Failure> {
-        let mut specs = self.step.spec.services.iter();
-        if let Some(fixed) =
-            specs.find(|it| hold.is_none() && it.task.labels.contains_key(api::ADDRESSES_LABEL))
-        {
-            let name = &fixed.name;
-            return Err(Failure::Over(format!(
-                "the fixed address of {name} needs every node of the cluster to run a newer release of netd"
-            )));
-        }
-        for service in self.services.iter().filter(|_| hold.is_some()) {
+    /// Names the deploy's hold in its steps, and labels each service with its dependencies.
+    pub(super) fn hold(&mut self, hold: String) {
+        for service in &self.services {
             let running = service
                 .dependencies
                 .iter()
@@ -131,8 +122,7 @@ impl Plan {
                     .insert(api::DEPENDS_ON_LABEL.to_owned(), names.join(","));
             }
         }
-        self.step.hold = hold;
-        Ok(())
+        self.step.hold = Some(hold);
     }
 
     /// Has managers check the step, and adds the services that run again. Returns all changes.

@@ -86,13 +86,13 @@ impl<'a, 'b> Rollout<'a, 'b> {
 
     pub(super) fn of_rollback(
         client: &'a Client,
-        hold: Option<String>,
+        hold: String,
         before: &Snapshot,
         now: &Snapshot,
         console: &'a mut Console<'b>,
     ) -> Self {
         let mut rollout = Self::new(client, console);
-        rollout.step.hold = hold;
+        rollout.step.hold = Some(hold);
         for (name, (service, tasks)) in &now.services {
             // The failed run of a job is a usual reason for a rollback, and does not hinder it.
             let is_same_run = before
@@ -237,10 +237,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
             spec: self.step.spec.clone(),
             resolve: among(&self.step.resolve),
             rerun: among(&self.step.rerun),
-            // A netd without holds does not know it.
-            last: self.step.finish
-                && self.step.hold.is_some()
-                && services.len() == self.pending.len(),
+            last: self.step.finish && services.len() == self.pending.len(),
             services,
             prune: self.step.prune,
             finish: false,
@@ -310,8 +307,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
             spec: std::mem::take(&mut self.step.spec),
             prune: self.step.prune,
             finish: self.step.finish,
-            // A netd without holds does not know it.
-            wait: !detaches && self.step.hold.is_some(),
+            wait: !detaches,
             hold: self.step.hold.clone(),
             ..StackStep::default()
         };

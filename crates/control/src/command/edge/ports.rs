@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use formats::Format;
 use model::Id;
 use model::edge::{ForwardedPorts, HostPort, port_names};
 use model::spec::ServiceSpec;
@@ -13,24 +12,17 @@ use crate::command::CommandError;
 use crate::draft::Draft;
 use crate::object::{Edge, FloatingAddress, Node, NodeContainers, Service, StandalonePort};
 use crate::scheduler::meets;
-use crate::state::{Refusal, State};
-
-/// The first format with them.
-pub const ADDRESS_PORTS_SINCE: Format = Format::new(9);
+use crate::state::State;
 
 /// Replaces the ports of an address, and returns it.
 ///
 /// # Errors
-/// When it does not exist, there are too many ports, or a node is not upgraded.
+/// When it does not exist, or there are too many ports.
 pub fn set_address_ports(
     draft: &mut Draft,
     address: IpAddr,
     ports: ForwardedPorts,
 ) -> Result<FloatingAddress, CommandError> {
-    if draft.format() < ADDRESS_PORTS_SINCE {
-        let what = "a port of a floating address".to_owned();
-        return Err(Refusal::Format { what }.into());
-    }
     if ports.listed().len() > ForwardedPorts::MAX {
         return Err(CommandError::Limit {
             owner: "an address",
@@ -58,11 +50,9 @@ pub fn connect_nodes(
     address: IpAddr,
     names: &BTreeSet<String>,
 ) -> Result<BTreeSet<Id>, CommandError> {
-    // Earlier formats have no such record.
-    let has_record = draft.format() >= ADDRESS_PORTS_SINCE;
     let nodes = draft
         .all::<Node>()
-        .filter(|it| has_record && it.is_present() && names.contains(&it.description.hostname));
+        .filter(|node| node.is_present() && names.contains(&node.description.hostname));
     let nodes = BTreeSet::from_iter(nodes.map(|it| it.id));
     change(draft, |edge| {
         let it = edge
@@ -398,7 +388,6 @@ mod tests {
     /// The service `mail` with port 25, and an address.
     fn world(ports: ForwardedPorts, constraints: &[&str]) -> World {
         let mut world = World::with_nodes(1);
-        world.decide(|it| it.raise(ADDRESS_PORTS_SINCE));
         world
             .ask(|it| create_service(it, server("mail", 25)))
             .unwrap();

@@ -123,18 +123,12 @@ fn the_ingress_network_stays_while_a_port_is_published() {
 }
 
 #[test]
-fn a_network_is_encrypted_once_every_node_knows_how() {
+fn a_network_is_encrypted_at_its_creation_or_later() {
     let mut world = World::default();
     let mut encrypted = network("app");
     encrypted.encrypt(true);
-    let refusal = world.refusal(|draft| create_network(draft, encrypted.clone()));
-    assert_eq!(refusal.0, CommandErrorKind::FailedPrecondition);
     let plain = world.ask(|draft| create_network(draft, network("plain")));
     let plain = plain.unwrap();
-    let refusal = world.refusal(|draft| encrypt_network(draft, plain, true));
-    assert!(refusal.1.contains("newer release"), "{}", refusal.1);
-
-    world.decide(|draft| draft.raise(ENCRYPTION_SINCE));
     let encrypted = world.ask(|draft| create_network(draft, encrypted));
     world
         .ask(|draft| encrypt_network(draft, plain, true))

@@ -2,16 +2,12 @@
 
 use std::net::IpAddr;
 
-use formats::Format;
 use model::Id;
 use model::spec::{Mode, ServiceSpec, UpdateOrder};
 
 use crate::command::CommandError;
 use crate::object::{Network, Service};
-use crate::state::{Refusal, State};
-
-/// The first format whose leaders all know the label.
-const ADDRESSES_SINCE: Format = Format::new(9);
+use crate::state::State;
 
 /// The reason why a service cannot have its fixed addresses.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,10 +34,6 @@ pub(super) fn check(state: &State, id: Id, spec: &ServiceSpec) -> Result<(), Com
     let addresses = addresses.ok_or(BadAddress::Label)?;
     if addresses.is_empty() {
         return Ok(());
-    }
-    if state.format() < ADDRESSES_SINCE {
-        let what = ServiceSpec::ADDRESSES.to_owned();
-        return Err(Refusal::Format { what }.into());
     }
     let is_single = matches!(
         spec.mode,

@@ -1,17 +1,11 @@
 //! The label `netd.api` in the spec of a service.
 
-use formats::Format;
 use model::spec::ServiceSpec;
 
 use crate::api_socket::{API_LABEL, DISCOVER};
 use crate::command::CommandError;
-use crate::draft::Draft;
-use crate::state::Refusal;
 
-/// The first format whose nodes all know the label.
-const API_LABEL_SINCE: Format = Format::new(8);
-
-pub(super) fn check(draft: &Draft, spec: &ServiceSpec) -> Result<(), CommandError> {
+pub(super) fn check(spec: &ServiceSpec) -> Result<(), CommandError> {
     let process = &spec.task.process;
     let values = [&spec.labels, &process.labels].map(|labels| labels.get(API_LABEL));
     for value in values.into_iter().flatten() {
@@ -20,10 +14,6 @@ pub(super) fn check(draft: &Draft, spec: &ServiceSpec) -> Result<(), CommandErro
         }
         if process.container.is_none() {
             return Err(CommandError::ApiLabel("it needs a service with an image"));
-        }
-        if draft.format() < API_LABEL_SINCE {
-            let what = format!("the label {API_LABEL}");
-            return Err(Refusal::Format { what }.into());
         }
     }
     Ok(())

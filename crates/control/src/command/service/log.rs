@@ -3,7 +3,7 @@
 use model::Id;
 use model::spec::{BadLog, LogSpec, ServiceSpec};
 
-use crate::command::{CommandError, check_releases};
+use crate::command::CommandError;
 use crate::draft::Draft;
 use crate::object::Service;
 
@@ -13,9 +13,6 @@ pub(in crate::command) fn of(spec: &ServiceSpec) -> Option<&LogSpec> {
 
 pub(super) fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
     let Some(log) = of(spec) else { return Ok(()) };
-    if log.has_recent_option() {
-        check_releases(draft, (0, 10), "this log option")?;
-    }
     // Earlier releases have accepted any tag.
     let known = draft
         .get::<Service>(id)

@@ -3,7 +3,7 @@
 use model::Id;
 use model::spec::ServiceSpec;
 
-use crate::command::{CommandError, UpkeepRefusal, check_upkeep};
+use crate::command::{CommandError, UpkeepRefusal};
 use crate::draft::Draft;
 use crate::object::{Runs, Service};
 use crate::schedule::Schedule;
@@ -23,7 +23,6 @@ pub(super) fn of(
     if !spec.mode.is_job() {
         return Err(UpkeepRefusal::NoJob.into());
     }
-    check_upkeep(draft, ServiceSpec::SCHEDULE)?;
     let schedule = Schedule::new(
         expression,
         spec.any_label(ServiceSpec::TIME_ZONE),

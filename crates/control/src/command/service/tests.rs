@@ -2,8 +2,8 @@ use model::spec::{Labels, Mode, NetworkSpec, NetworkUse, PublishSpec};
 
 use super::*;
 use crate::command::{CommandErrorKind, create_network};
-use crate::object::{Node, Published};
-use crate::testing::{World, node, port, service};
+use crate::object::Published;
+use crate::testing::{World, port, service};
 
 const INVALID: CommandErrorKind = CommandErrorKind::InvalidArgument;
 
@@ -253,33 +253,6 @@ fn filtered(from: &str) -> PublishSpec {
         from: from.parse().unwrap(),
         ..port(80)
     }
-}
-
-#[test]
-fn every_node_has_to_know_lists_of_clients() {
-    let (mut world, _) = world();
-    world.decide(|draft| {
-        for (number, version) in [(1, "0.1.0"), (2, "0.2.0"), (3, "")] {
-            let mut node = node(number);
-            version.clone_into(&mut node.description.version);
-            draft.put(node);
-        }
-    });
-    let web = publishing("web", &[filtered("192.0.2.0/24")]);
-    let (kind, text) = create_refused(&mut world, web.clone());
-    assert_eq!(kind, CommandErrorKind::FailedPrecondition);
-    assert!(
-        text.ends_with("needs netd 0.2 on every node; upgrade or remove: n1"),
-        "{text}"
-    );
-    create(&mut world, publishing("all", &[port(81)]));
-    let upgraded = |draft: &mut Draft| {
-        draft.change(Id::new(1), |node: &mut Node| {
-            "1.0.0".clone_into(&mut node.description.version);
-        });
-    };
-    world.decide(upgraded);
-    create(&mut world, web);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::Id;
 
-use super::{HOLDS_SINCE, StackRefusal, stack_members};
+use super::{StackRefusal, stack_members};
 use crate::command::CommandError;
 use crate::draft::Draft;
 use crate::object::{Service, StackHistory, StackHold};
@@ -25,7 +25,7 @@ pub struct HoldRequest {
     pub forces_data: bool,
 }
 
-/// Holds a stack, which need not exist. Returns false if the cluster's format has no holds yet.
+/// Holds a stack, which need not exist.
 ///
 /// # Errors
 /// When another client holds it.
@@ -33,10 +33,7 @@ pub fn hold_stack(
     draft: &mut Draft,
     name: &str,
     request: &HoldRequest,
-) -> Result<bool, CommandError> {
-    if draft.format() < HOLDS_SINCE {
-        return Ok(false);
-    }
+) -> Result<(), CommandError> {
     let known = draft.named::<StackHistory>(name).cloned();
     let is_own = known
         .as_ref()
@@ -60,7 +57,7 @@ pub fn hold_stack(
         until: draft.time().after(LEASE),
     });
     draft.put(history);
-    Ok(true)
+    Ok(())
 }
 
 /// Extends a hold, also one that has run out and that no other client has taken.
@@ -116,7 +113,6 @@ fn own(draft: &Draft, name: &str, hold: Id) -> Result<Id, StackRefusal> {
 
 #[cfg(test)]
 mod tests {
-    use formats::Format;
 
     use super::*;
     use crate::testing::World;
@@ -133,12 +129,9 @@ mod tests {
 
     fn held() -> World {
         let mut world = World::with_nodes(1);
-        world.decide(|draft| draft.raise(Format::NEWEST));
-        assert!(
-            world
-                .ask(|it| hold_stack(it, "s", &request(1, false)))
-                .unwrap()
-        );
+        world
+            .ask(|draft| hold_stack(draft, "s", &request(1, false)))
+            .unwrap();
         world
     }
 

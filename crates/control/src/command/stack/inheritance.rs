@@ -4,7 +4,7 @@
 use model::spec::{ADDED_MOUNTS_LABEL, Mode, PublishSpec, ServiceSpec, Source};
 
 use super::records::{history_of, note_removal, removed_namesake};
-use super::{HOLDS_SINCE, stack_members};
+use super::stack_members;
 use crate::command::access::{Access, has_same_number, has_same_target};
 use crate::draft::Draft;
 use crate::object::{Service, StackHistory, stack_of};
@@ -120,7 +120,7 @@ pub(in crate::command) fn note_ports(
     spec: &ServiceSpec,
     next: Option<&ServiceSpec>,
 ) {
-    let Some(stack) = stack_of(&spec.labels).filter(|_| draft.format() >= HOLDS_SINCE) else {
+    let Some(stack) = stack_of(&spec.labels) else {
         return;
     };
     note_endpoint(draft, stack, spec, next);

@@ -149,7 +149,6 @@ impl Transition<'_> {
             [None, _] => {}
         }
         if spec != now.spec {
-            crate::command::policy::check_network(&self.draft, &spec)?;
             self.is_revised = true;
             self.draft.change(now.id, |it: &mut Network| it.spec = spec);
         }

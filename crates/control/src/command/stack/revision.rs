@@ -5,8 +5,7 @@ use std::sync::Arc;
 use model::spec::ServiceSpec;
 
 use super::{
-    DeployStep, HISTORY_SINCE, HOLDS_SINCE, MAX_BYTES, StackMember, Transition, history, network,
-    service, stack_members,
+    DeployStep, MAX_BYTES, StackMember, Transition, history, network, service, stack_members,
 };
 use crate::encoded;
 use crate::object::{Network, Revision, Service, StackHistory, UnnamedVolumes, UpdateState};
@@ -73,12 +72,7 @@ impl Transition<'_> {
             self.is_revised && !it.changed_by_others.is_empty() && works()
         };
         let is_continued = |it: &Arc<StackHistory>| it.is_deploying && !is_overtaken(it);
-        if self.draft.format() < HISTORY_SINCE {
-            if self.is_revised {
-                let text = "no revision is saved for `netctl stack rollback` until every node runs this release of netd";
-                self.warn(text.to_owned());
-            }
-        } else if let Some(history) = history(before, self.name).filter(is_continued) {
+        if let Some(history) = history(before, self.name).filter(is_continued) {
             self.draft.change(history.id, |it: &mut StackHistory| {
                 it.was_forced |= is_forced(it)
             });
@@ -92,8 +86,7 @@ impl Transition<'_> {
             let previous = self.snapshot(before);
             self.save(previous, progress);
         } else if let Some(history) = history(before, self.name) {
-            let is_stalled =
-                !step.finish && !history.is_rolling_back && self.draft.format() >= HOLDS_SINCE;
+            let is_stalled = !step.finish && !history.is_rolling_back;
             if history.is_stalled != is_stalled || history.is_rolling_back && step.finish {
                 self.draft.change(history.id, |it: &mut StackHistory| {
                     (it.is_stalled, it.is_rolling_back) = (is_stalled, false)
@@ -111,11 +104,9 @@ impl Transition<'_> {
         let services = stack_members::<Service>(state, self.name);
         let unnamed = |it: &Arc<Service>| Some((it.spec.name.to_string(), UnnamedVolumes::of(it)?));
         let unnamed_volumes = services.iter().filter_map(unnamed).collect();
-        let is_done =
-            |it: &&Arc<Service>| state.format() >= HOLDS_SINCE && service::is_done(state, it);
         let completed = services
             .iter()
-            .filter(is_done)
+            .filter(|job| service::is_done(state, job))
             .map(|it| it.spec.name.to_string())
             .collect();
         let services: Vec<ServiceSpec> = services.iter().map(|it| it.spec.clone()).collect();
@@ -147,13 +138,10 @@ impl Transition<'_> {
         self.draft.put(StackHistory {
             previous,
             is_deploying: progress == Progress::Deploying,
-            is_rolling_back: progress == Progress::RollingBack
-                && self.draft.format() >= HOLDS_SINCE,
+            is_rolling_back: progress == Progress::RollingBack,
             changed_by_others: Vec::new(),
             is_stalled: false,
-            is_previous_unfinished: known.is_deploying
-                && progress == Progress::RollingBack
-                && self.draft.format() >= HOLDS_SINCE,
+            is_previous_unfinished: known.is_deploying && progress == Progress::RollingBack,
             was_forced: is_forced(&known),
             applied_since: None,
             ..known
@@ -163,21 +151,4 @@ impl Transition<'_> {
 
 fn is_forced(history: &StackHistory) -> bool {
     history.hold.as_ref().is_some_and(|it| it.is_forced)
-}
-
-/// The services that other clients have changed since the last deploy. Before format 9 only Docker's leave a trace.
-pub(super) fn changed_by_others(state: &State, history: &StackHistory) -> Vec<String> {
-    if state.format() >= HOLDS_SINCE {
-        return history.changed_by_others.clone();
-    }
-    let all = stack_members::<Service>(state, &history.name).into_iter();
-    let is_released = |it: &Service| {
-        it.previous
-            .as_ref()
-            .is_none_or(|old| !service::runs_same(old, &it.spec))
-    };
-    let changed = all.filter(|it| {
-        !it.spec.docker.is_empty() && it.meta.updated > history.meta.updated && is_released(it)
-    });
-    changed.map(|it| it.spec.name.to_string()).collect()
 }

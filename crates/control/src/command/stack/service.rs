@@ -1,11 +1,11 @@
 //! The services of a stack.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::sync::Arc;
 
 use model::spec::{Mode, RegistryLogin, RestartCondition, ServiceSpec, Source};
-use model::{Id, Port, Protocol};
+use model::{Port, Protocol};
 
 use super::{DeployStep, Direction, Transition, about_name, stack_members};
 use crate::command::volume::has_tasks;
@@ -14,7 +14,7 @@ use crate::command::{
 };
 use crate::object::{Config, Kind, Secret, Service, Task, TaskState, UnnamedVolumes, is_placed};
 use crate::state::State;
-use crate::volumes::{VOLUMES_SINCE, claim};
+use crate::volumes::claim;
 
 impl<'a> Transition<'a> {
     /// The stack's services that the wanted revision lacks.
@@ -68,27 +68,6 @@ impl<'a> Transition<'a> {
         }
     }
 
-    /// Without the records of volumes, nothing brings the services that share one to the same node.
-    pub(super) fn warn_of_shared_volumes(&mut self) {
-        if self.draft.format() >= VOLUMES_SINCE {
-            return;
-        }
-        let mut users = BTreeMap::<_, BTreeSet<_>>::new();
-        for spec in &self.wanted.services {
-            let claims = claim::of_all_slots(&Service::new(Id::new(0), spec.clone()));
-            for claim in claims.into_iter().filter(|it| !it.is_device) {
-                users
-                    .entry(claim.name)
-                    .or_default()
-                    .insert(spec.name.as_str());
-            }
-        }
-        for (volume, services) in users.into_iter().filter(|(_, it)| it.len() > 1) {
-            let services = Vec::from_iter(services).join(", ");
-            self.warn(format!("services {services} may get different copies of volume {volume} until every node runs this release of netd: constrain them to one node"));
-        }
-    }
-
     /// Releases the ports that move from one of these services to another, which otherwise only the leader would do
     /// afterwards. Returns the services, those that give up ports first.
     pub(super) fn hand_over_ports(
@@ -132,16 +111,6 @@ impl<'a> Transition<'a> {
         }
         self.provide_files::<Secret>(&mut spec.task.process.secrets)?;
         self.provide_files::<Config>(&mut spec.task.process.configs)?;
-        // Until the upgrade is complete, a revision does not say which services have completed.
-        let has_completed = |it: &Arc<Task>| {
-            it.status.state == TaskState::Complete && it.spec.process == spec.task.process
-        };
-        let is_unrecorded = self.direction == Direction::Rollback
-            && self.draft.format() < super::HOLDS_SINCE
-            && now
-                .iter()
-                .flat_map(|it| self.draft.tasks_of(it.id))
-                .any(has_completed);
         if self.direction == Direction::Rollback && now.as_ref().is_some_and(|it| it.runs.is_some())
         {
             self.keep_idle(&mut spec);
@@ -156,7 +125,7 @@ impl<'a> Transition<'a> {
             }
             // Its tasks get that spec, too, or the updater would run it again.
             Some(now)
-                if (self.wanted.completed.iter().any(|it| it == name) || is_unrecorded)
+                if self.wanted.completed.iter().any(|job| job == name)
                     && is_done(&self.draft, &now)
                     && now.spec.mode == spec.mode =>
             {

@@ -8,7 +8,7 @@ use model::spec::{Process, ServiceSpec};
 
 use super::records::{history_of, removed_namesake};
 use super::writers::{common_data, left_files, prune_window};
-use super::{HOLDS_SINCE, StackRefusal, stack_members};
+use super::{StackRefusal, stack_members};
 use crate::command::access::{Access, Loss, has_same_number};
 use crate::command::edge::ports::displacements;
 use crate::command::edge::reach::succession;
@@ -70,9 +70,8 @@ pub fn refuse_once(
     spec: &ServiceSpec,
     client_age: Option<Duration>,
 ) -> Option<String> {
-    let stack = stack_of(&spec.labels).filter(|_| {
-        !spec.docker.is_empty() && !spec.is_step_of_move() && draft.format() >= HOLDS_SINCE
-    })?;
+    let stack =
+        stack_of(&spec.labels).filter(|_| !spec.docker.is_empty() && !spec.is_step_of_move())?;
     let is_earlier = |it: &Service| {
         stack_of(&it.spec.labels) != Some(stack)
             || draft.time().since(it.meta.created) > prune_window(client_age)

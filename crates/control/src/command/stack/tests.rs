@@ -257,14 +257,6 @@ fn the_history_goes_with_the_last_service() {
 }
 
 #[test]
-fn an_older_format_has_deploys_without_revisions() {
-    let mut world = World::with_nodes(1);
-    assert!(deploy(&mut world, &shop("a"))[0].starts_with("no revision is saved"));
-    assert_eq!(objects(&world), ["web", "back", "password"]);
-    assert_eq!(world.state.all::<StackHistory>().count(), 0);
-}
-
-#[test]
 fn a_job_that_still_runs_is_not_run_again() {
     let (mut world, wanted) = (world(), migration("a", 1));
     let rerun = DeployStep {
@@ -357,37 +349,6 @@ fn the_rollback_of_one_service_after_a_rotation_points_to_that_of_the_stack() {
     );
 }
 
-#[test]
-fn a_shared_volume_is_warned_of_in_an_older_format() {
-    let mount = |name: &str| Mount {
-        target: format!("/{name}"),
-        is_read_only: false,
-        source: Source::Volume {
-            name: Some(name.to_owned()),
-            options: Labels::new(),
-            is_empty: false,
-            labels: Labels::new(),
-        },
-        subpath: None,
-        recursion: None,
-        tmpfs_options: Vec::new(),
-        creates_source: false,
-    };
-    let mut wanted = shop("a");
-    wanted.services.push(spec("api"));
-    for spec in &mut wanted.services {
-        spec.task.process.container =
-            Some(container(vec![mount("data"), mount(spec.name.as_str())]));
-    }
-    let warnings = deploy(&mut World::with_nodes(1), &wanted);
-    assert!(
-        warnings[0].starts_with("services api, web may get different copies of volume data "),
-        "{warnings:?}"
-    );
-    assert!(warnings[1].starts_with("no revision"), "{warnings:?}");
-    assert_eq!(deploy(&mut world(), &wanted), [""; 0]);
-}
-
 fn container(mounts: Vec<Mount>) -> Box<Container> {
     Box::new(Container {
         image: "shop".to_owned(),
@@ -413,7 +374,6 @@ fn world() -> World {
     let mut node = node(1);
     node.description = node.description.reporting(&HostNetworks::default(), "");
     world.put(node);
-    world.decide(|draft| draft.raise(HISTORY_SINCE));
     world
 }
 

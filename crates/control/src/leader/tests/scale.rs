@@ -63,13 +63,13 @@ fn many_replicas_behind_many_ports_and_a_wide_range_are_placed() {
 
 #[test]
 fn a_service_has_as_many_tasks_as_there_is_room_for_and_a_thousand_that_wait() {
-    let mut lab = lab(10);
+    let mut lab = lab(2);
     lab.command(|draft| command::create_service(draft, spec("huge", MAX_REPLICAS)).unwrap());
     lab.decide();
-    assert_eq!((placed(&lab), lab.state.tables.tasks.len()), (2530, 3530));
+    assert_eq!((placed(&lab), lab.state.tables.tasks.len()), (2042, 3042));
     lab.command(|draft| draft.put(node(11)));
     lab.decide();
-    assert_eq!((placed(&lab), lab.state.tables.tasks.len()), (2783, 3783));
+    assert_eq!((placed(&lab), lab.state.tables.tasks.len()), (3063, 4063));
 }
 
 #[test]

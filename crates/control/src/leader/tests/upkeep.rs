@@ -13,7 +13,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 #[test]
 fn each_due_time_starts_one_run_whoever_leads_and_missed_ones_start_one() {
-    let mut lab = upgraded(1);
+    let mut lab = Lab::new(1);
     let job = every_minute(&mut lab, SINGLE);
     let runs = |lab: &Lab| lab.state.get::<Service>(job).unwrap().iteration;
     for _ in 0..180 {
@@ -37,7 +37,7 @@ fn each_due_time_starts_one_run_whoever_leads_and_missed_ones_start_one() {
 
 #[test]
 fn no_run_overlaps_one_on_a_drained_node_that_falls_silent() {
-    let mut lab = upgraded(2);
+    let mut lab = Lab::new(2);
     let job = every_minute(&mut lab, SINGLE);
     lab.pass(2 * MINUTE);
     let node = lab.running(job)[0].node.unwrap();
@@ -69,7 +69,7 @@ fn no_task_moves_off_a_node_that_is_paused_meanwhile() {
 
 #[test]
 fn global_job_leaves_the_task_of_a_silent_node_running_and_names_the_node() {
-    let mut lab = upgraded(3);
+    let mut lab = Lab::new(3);
     let (job, silent) = (every_minute(&mut lab, Mode::GlobalJob), Id::new(3));
     lab.pass(2 * MINUTE);
     lab.agents.remove(&silent);
@@ -91,7 +91,7 @@ fn global_job_leaves_the_task_of_a_silent_node_running_and_names_the_node() {
 
 #[test]
 fn run_outlives_new_constraints_and_holds_up_the_job_that_replaces_its_own() {
-    let mut lab = upgraded(2);
+    let mut lab = Lab::new(2);
     let job = every_minute(&mut lab, SINGLE);
     lab.pass(2 * MINUTE);
     let node = lab.running(job)[0].node.unwrap();
@@ -121,7 +121,7 @@ fn run_outlives_new_constraints_and_holds_up_the_job_that_replaces_its_own() {
 
 #[test]
 fn restored_cluster_repeats_no_run() {
-    let mut lab = upgraded(1);
+    let mut lab = Lab::new(1);
     let job = every_minute(&mut lab, SINGLE);
     lab.pass(5 * MINUTE);
     lab.command(|draft| backups::inherit(draft, &cluster(), None));
@@ -202,15 +202,9 @@ fn every_minute(lab: &mut Lab, mode: Mode) -> Id {
     lab.command(|draft| command::create_service(draft, spec).unwrap())
 }
 
-fn upgraded(nodes: u128) -> Lab {
-    let mut lab = Lab::new(nodes);
-    lab.command(|draft| draft.raise(Format::NEWEST));
-    lab
-}
-
 /// Services with so many replicas, on two of three nodes.
 fn piled_up(replicas: &[u64]) -> (Lab, Vec<Id>) {
-    let mut lab = upgraded(3);
+    let mut lab = Lab::new(3);
     let set = |lab: &mut Lab, availability| {
         lab.command(|draft| {
             draft.change(Id::new(3), |it: &mut Node| {

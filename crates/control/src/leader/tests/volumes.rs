@@ -44,9 +44,7 @@ fn with(mut spec: ServiceSpec, (name, value): (&str, &str)) -> ServiceSpec {
 }
 
 fn lab() -> Lab {
-    let mut lab = Lab::new(3);
-    lab.command(|draft| draft.raise(Format::NEWEST));
-    lab
+    Lab::new(3)
 }
 
 impl Lab {
@@ -250,12 +248,14 @@ fn a_writer_on_a_device_waits_for_that_of_a_removed_service() {
 }
 
 #[test]
-fn the_node_of_the_running_task_becomes_the_owner_at_the_upgrade() {
+fn the_node_of_the_running_task_becomes_the_owner_of_a_volume_without_a_record() {
     let mut lab = Lab::new(3);
     lab.start(spec("web", 1));
     let db = lab.start(database("db", &["data"]));
-    assert_eq!(lab.state.all::<Volume>().count(), 0);
-    lab.command(|draft| draft.raise(Format::NEWEST));
+    // Data from before format 8 has no records of volumes.
+    let record = lab.volume("data").id;
+    lab.command(|draft| draft.remove::<Volume>(record));
+    lab.leader = Leader::new(&lab.state);
     lab.pass(SECOND);
     let volume = lab.volume("data");
     assert_eq!((volume.owner, lab.nodes(db)), (Some(N2), vec![N2]));

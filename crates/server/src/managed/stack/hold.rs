@@ -35,7 +35,7 @@ pub(crate) async fn hold(
             let taken = manager
                 .command(|draft| command::hold_stack(draft, name, &request))
                 .await;
-            taken.map(|it| it.then_some(request.id))
+            taken.map(|()| Some(request.id))
         }
         HoldRequest::Renew(hold) => {
             let hold = id(hold)?;

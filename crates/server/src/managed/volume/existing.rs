@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 use control::command::{self, CommandError, FoundCopy};
-use control::{Draft, Node, Service, State, Task};
+use control::{Draft, Node, Service, State};
 use model::Id;
 use model::spec::{Mount, ServiceSpec, Source};
 
 use super::ask_all;
-use super::upgrade::Unprotected;
 use crate::ThisNode;
 
 /// The volumes that nodes have under the names of some services' volumes.
@@ -20,7 +19,6 @@ pub(in crate::managed) struct Existing {
     pub(in crate::managed) warnings: Vec<String>,
     /// A sentence for each volume whose options a service changes, which has no effect.
     pub(in crate::managed) other_options: Vec<String>,
-    unprotected: Unprotected,
 }
 
 impl Existing {
@@ -30,7 +28,6 @@ impl Existing {
         draft: &mut Draft,
         service: Id,
     ) -> Result<(), CommandError> {
-        self.unprotected.check(draft)?;
         command::adopt_volumes(draft, service, &self.copies)
     }
 
@@ -110,11 +107,7 @@ pub(in crate::managed) async fn find(
                 .filter(|(name, it)| deployed(*name).map_or(!it.is_empty(), |now| now != *it)),
         );
     }
-    let is_meant = |it: &Service, _: &Task| specs.iter().any(|spec| spec.name == it.spec.name);
-    let mut existing = Existing {
-        unprotected: Unprotected::find(agent, state, is_meant).await,
-        ..Existing::default()
-    };
+    let mut existing = Existing::default();
     if new.is_empty() && stated.is_empty() {
         return existing;
     }

@@ -6,12 +6,6 @@ use super::*;
 use crate::command::{Rollback, update_service};
 use crate::testing::with_volumes;
 
-pub(super) fn newest() -> World {
-    let mut world = world();
-    world.decide(|draft| draft.raise(Format::NEWEST));
-    world
-}
-
 pub(super) fn change_web(world: &mut World, change: impl FnOnce(&mut ServiceSpec)) {
     let (web, before) = (web(world), world.state.clone());
     let mut spec = web.spec.clone();
@@ -24,7 +18,7 @@ pub(super) fn change_web(world: &mut World, change: impl FnOnce(&mut ServiceSpec
 
 #[test]
 fn a_rollback_does_not_skip_the_release_of_another_client() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &shop("a"));
     deploy(&mut world, &shop("b"));
     change_web(&mut world, |it| it.mode = Mode::Replicated { replicas: 2 });
@@ -42,7 +36,7 @@ fn a_rollback_does_not_skip_the_release_of_another_client() {
 
 #[test]
 fn a_rollback_does_not_keep_off_a_restriction_that_another_client_has_lifted() {
-    let (mut world, from) = (newest(), model::spec::policy::FROM);
+    let (mut world, from) = (world(), model::spec::policy::FROM);
     for mut release in ["a", "b"].map(shop) {
         let labels = &mut release.services[0].labels;
         labels.insert(from.to_owned(), "none".to_owned());
@@ -66,7 +60,7 @@ fn a_renamed_writer_needs_a_prune() {
         }],
         ..Revision::default()
     };
-    let (mut world, renamed) = (newest(), named("postgres"));
+    let (mut world, renamed) = (world(), named("postgres"));
     deploy(&mut world, &named("db"));
     let (_, text) = world.refusal(|it| deploy_stack(it, SHOP, &renamed, &whole(&renamed)));
     assert!(
@@ -93,7 +87,7 @@ pub(super) fn revision(services: Vec<ServiceSpec>) -> Revision {
 
 #[test]
 fn docker_cannot_create_a_renamed_writer_beside_the_old_one() {
-    let mut world = newest();
+    let mut world = world();
     deploy(
         &mut world,
         &revision(vec![with_volumes("db", 1, &["data"])]),
@@ -115,7 +109,7 @@ fn one_docker_process_may_create_two_writers_but_the_next_one_may_not() {
         labels: labels(),
         ..with_volumes(name, 1, &["data"])
     };
-    let mut world = newest();
+    let mut world = world();
     world
         .ask(|it| crate::command::create_service(it, by_docker("db")))
         .unwrap();
@@ -132,7 +126,7 @@ fn one_docker_process_may_create_two_writers_but_the_next_one_may_not() {
 
 #[test]
 fn a_pruned_service_serves_until_its_successor_is_applied() {
-    let mut world = newest();
+    let mut world = world();
     let writer = |name| with_volumes(name, 1, &["data"]);
     deploy(&mut world, &revision(vec![writer("old")]));
     let mut job = spec("migrate");
@@ -156,7 +150,7 @@ fn a_pruned_service_serves_until_its_successor_is_applied() {
 
 #[test]
 fn a_rollback_gives_a_pruned_service_its_unnamed_volumes_again() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &revision(vec![spec("web")]));
     let first = web(&world).id;
     world.decide(|it| {
@@ -194,7 +188,7 @@ fn running_release(world: &World) -> String {
 
 #[test]
 fn the_fix_of_another_client_is_the_release_to_return_to() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &release("first"));
     step(&mut world, &release("failed"), &only("web"));
     change_web(&mut world, |it| {
@@ -208,7 +202,7 @@ fn the_fix_of_another_client_is_the_release_to_return_to() {
 
 #[test]
 fn a_repeated_rollback_goes_on_with_one_that_has_not_finished() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &release("good"));
     deploy(&mut world, &release("bad"));
     world
@@ -222,7 +216,7 @@ fn a_repeated_rollback_goes_on_with_one_that_has_not_finished() {
 
 #[test]
 fn a_rollback_does_not_run_a_seed_again() {
-    let mut world = newest();
+    let mut world = world();
     let mut seed = spec("seed");
     seed.task.restart.condition = RestartCondition::OnFailure;
     deploy(&mut world, &revision(vec![spec("web"), seed]));
@@ -247,7 +241,7 @@ fn a_rollback_stops_no_service_whose_earlier_release_cannot_run() {
     let mut far = spec("web");
     far.task.placement.constraints = vec!["node.hostname==far".parse().unwrap()];
     for (first, is_taken) in [(far, false), (spec("old"), true)] {
-        let (mut world, second) = (newest(), revision(vec![spec("web")]));
+        let (mut world, second) = (world(), revision(vec![spec("web")]));
         deploy(&mut world, &revision(vec![first]));
         step(
             &mut world,
@@ -296,7 +290,7 @@ fn a_service_that_cannot_be_restored_is_a_failure() {
 
 #[test]
 fn a_deploy_that_has_changed_nothing_is_not_rolled_back() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &release("first"));
     deploy(&mut world, &release("second"));
     step(&mut world, &release("second"), &only("web"));
@@ -309,7 +303,7 @@ fn a_deploy_that_has_changed_nothing_is_not_rolled_back() {
 
 #[test]
 fn only_the_services_whose_place_is_needed_are_pruned_early() {
-    let (mut world, writer) = (newest(), |name| with_volumes(name, 1, &["data"]));
+    let (mut world, writer) = (world(), |name| with_volumes(name, 1, &["data"]));
     deploy(
         &mut world,
         &revision(vec![writer("old"), with_volumes("redis", 1, &["dump"])]),
@@ -327,7 +321,7 @@ fn only_the_services_whose_place_is_needed_are_pruned_early() {
 
 #[test]
 fn a_restriction_that_the_files_lack_is_warned_of() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &shop("a"));
     let id = web(&world).id;
     world.decide(|draft| {
@@ -345,7 +339,7 @@ fn a_restriction_that_the_files_lack_is_warned_of() {
 
 #[test]
 fn a_failed_release_that_another_client_has_not_repaired_is_not_returned_to() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &release("good"));
     step(&mut world, &release("failed"), &only("web"));
     change_web(&mut world, |it| {
@@ -361,7 +355,7 @@ fn a_failed_release_that_another_client_has_not_repaired_is_not_returned_to() {
 
 #[test]
 fn docker_cannot_start_the_writer_of_another_stack_again_unless_a_label_says_so() {
-    let mut world = newest();
+    let mut world = world();
     deploy(
         &mut world,
         &revision(vec![with_volumes("db", 1, &["data"])]),
@@ -380,7 +374,7 @@ fn docker_cannot_start_the_writer_of_another_stack_again_unless_a_label_says_so(
 
 #[test]
 fn a_secret_that_its_stack_has_rotated_is_warned_of_in_others() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &shop("a"));
     let mut reader = service(0, "reader", 1).spec;
     reader.task.process.secrets = web(&world).spec.task.process.secrets.clone();
@@ -403,7 +397,7 @@ fn a_secret_that_its_stack_has_rotated_is_warned_of_in_others() {
 
 #[test]
 fn a_rollback_keeps_the_replicas_and_labels_that_other_clients_have_set() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &release("first"));
     deploy(&mut world, &release("second"));
     change_web(&mut world, |it| {
@@ -422,7 +416,7 @@ fn a_rollback_keeps_the_replicas_and_labels_that_other_clients_have_set() {
 
 #[test]
 fn a_rollback_to_the_running_release_is_refused() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &release("good"));
     step(&mut world, &release("failed"), &only("web"));
     deploy(&mut world, &release("good"));

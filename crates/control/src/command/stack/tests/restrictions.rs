@@ -2,7 +2,7 @@
 
 use model::spec::policy::{FROM, MODE, TO};
 
-use super::others::{newest, revision};
+use super::others::revision;
 use super::*;
 use crate::command::{Rollback, update_service};
 use crate::object::Update;
@@ -40,7 +40,7 @@ fn a_rename_in_two_steps_names_the_list_that_it_loses() {
 
 #[test]
 fn a_rule_of_another_service_that_loses_its_client_is_named() {
-    let (mut world, mut db) = (newest(), spec("db"));
+    let (mut world, mut db) = (world(), spec("db"));
     db.labels = [(FROM.to_owned(), "web".to_owned())].into();
     world
         .ask(|it| crate::command::create_service(it, db))
@@ -65,7 +65,7 @@ fn the_rename_of_an_open_service_passes_beside_a_restricted_one() {
 
 #[test]
 fn the_constraint_of_a_takeover_outlives_a_removal_of_its_stack() {
-    let (mut world, mut moved, mut again) = (newest(), spec("web"), spec("web"));
+    let (mut world, mut moved, mut again) = (world(), spec("web"), spec("web"));
     let pin = "node.hostname!=n9";
     moved
         .labels
@@ -88,7 +88,7 @@ fn the_constraint_of_a_takeover_outlives_a_removal_of_its_stack() {
 #[test]
 fn a_rollback_undoes_a_release_and_no_switch_of_ports() {
     let (handover, release) = ("netd.handover", "release");
-    let mut world = newest();
+    let mut world = world();
     let id = world
         .ask(|it| crate::command::create_service(it, spec("web")))
         .unwrap();
@@ -136,7 +136,7 @@ fn a_refused_rename_undoes_its_prune_whatever_the_new_program_is() {
 
 #[test]
 fn the_lists_of_a_network_and_of_its_members_change_together() {
-    let (mut world, mut wanted) = (newest(), shop("a"));
+    let (mut world, mut wanted) = (world(), shop("a"));
     wanted.services.push(ServiceSpec {
         name: "api".parse().unwrap(),
         ..wanted.services[0].clone()
@@ -159,7 +159,7 @@ fn the_lists_of_a_network_and_of_its_members_change_together() {
 
 #[test]
 fn another_program_on_a_guarded_port_is_refused_once_and_inherits_no_label() {
-    let (mut world, mut admin, mut site) = (newest(), spec("admin"), spec("site"));
+    let (mut world, mut admin, mut site) = (world(), spec("admin"), spec("site"));
     admin.labels.insert(
         ServiceSpec::PORTS_FROM.to_owned(),
         "192.0.2.0/24".to_owned(),
@@ -182,7 +182,7 @@ fn another_program_on_a_guarded_port_is_refused_once_and_inherits_no_label() {
 
 #[test]
 fn a_renamed_client_is_told_of_the_lists_that_lack_it() {
-    let (mut world, mut db, mut front) = (newest(), spec("db"), spec("front"));
+    let (mut world, mut db, mut front) = (world(), spec("db"), spec("front"));
     db.labels = [(FROM.to_owned(), "web".to_owned())].into();
     front.docker = "{}".into();
     world
@@ -201,7 +201,7 @@ fn a_list_under_another_prefix_is_refused_once() {
     let mut web = spec("web");
     web.docker = "{}".into();
     web.labels.insert(format!("com.{TO}"), "none".to_owned());
-    newest().decide(|it| assert!(refuse_once(it, &web, None).is_some()));
+    world().decide(|it| assert!(refuse_once(it, &web, None).is_some()));
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn a_port_that_is_closed_during_a_release_stays_closed_in_its_rollback() {
 }
 
 fn close_a_port_in(state: UpdateState) {
-    let (mut world, mut good) = (newest(), spec("web"));
+    let (mut world, mut good) = (world(), spec("web"));
     good.update.failure_action = model::spec::FailureAction::Rollback;
     good.endpoint.ports.push(model::spec::PublishSpec {
         mode: model::PublishMode::Host,
@@ -256,14 +256,14 @@ fn with_list(list: &str) -> Revision {
 }
 
 fn confined(list: &str) -> World {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &with_list(list));
     world
 }
 
 #[test]
 fn the_constraint_of_a_takeover_follows_its_directory_through_a_rename() {
-    let (mut world, pin) = (newest(), "node.hostname==n9");
+    let (mut world, pin) = (world(), "node.hostname==n9");
     let [mut moved, mut renamed] = ["db", "pg"].map(|name| {
         let source = Source::Bind {
             path: "/srv/db".to_owned(),
@@ -290,7 +290,7 @@ fn the_constraint_of_a_takeover_follows_its_directory_through_a_rename() {
 
 #[test]
 fn a_rollback_keeps_the_list_that_a_command_has_given_a_network() {
-    let mut world = newest();
+    let mut world = world();
     for release in ["a", "b"] {
         deploy(&mut world, &shop(release));
     }
@@ -323,12 +323,12 @@ fn a_list_that_another_label_hides_is_refused_once() {
         .process
         .labels
         .insert(FROM.to_owned(), "none".to_owned());
-    newest().decide(|it| assert!(refuse_once(it, &web, None).is_some()));
+    world().decide(|it| assert!(refuse_once(it, &web, None).is_some()));
 }
 
 #[test]
 fn a_list_that_its_network_undoes_is_refused_once() {
-    let (mut world, mut wanted) = (newest(), shop("a"));
+    let (mut world, mut wanted) = (world(), shop("a"));
     wanted.networks[0]
         .spec
         .driver_options
@@ -348,7 +348,7 @@ fn a_list_that_its_network_undoes_is_refused_once() {
 
 #[test]
 fn the_rollback_of_a_member_fits_the_new_list_of_its_network() {
-    let (mut world, mut wanted) = (newest(), shop("b"));
+    let (mut world, mut wanted) = (world(), shop("b"));
     deploy(&mut world, &shop("a"));
     wanted.networks[0]
         .spec

@@ -2,14 +2,14 @@
 
 use model::spec::{Availability, NodeSpec};
 
-use super::others::{change_web, newest, release, revision};
+use super::others::{change_web, release, revision};
 use super::*;
 use crate::object::{Update, UpdateState, VolumeFiles};
 use crate::testing::with_volumes;
 
 #[test]
 fn a_pruned_service_gets_its_unnamed_volume_again_from_a_later_deploy() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &revision(vec![spec("web")]));
     let first = web(&world).id;
     world.decide(|it| {
@@ -48,7 +48,7 @@ fn a_pruned_service_gets_its_unnamed_volume_again_from_a_later_deploy() {
 
 #[test]
 fn a_repeated_rollback_resumes_one_that_is_paused() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &release("good"));
     deploy(&mut world, &release("bad"));
     world
@@ -84,7 +84,7 @@ fn start(world: &mut World, wanted: &Revision, step: &DeployStep) {
 
 #[test]
 fn a_running_job_starts_again_when_its_dependency_was_replaced() {
-    let (mut world, mut migrate) = (newest(), job(spec("migrate")));
+    let (mut world, mut migrate) = (world(), job(spec("migrate")));
     migrate
         .labels
         .insert(ServiceSpec::DEPENDS_ON.to_owned(), "web".to_owned());
@@ -108,7 +108,7 @@ fn a_running_job_starts_again_when_its_dependency_was_replaced() {
 
 #[test]
 fn a_rollback_stops_an_unchanged_job_that_reads_its_node() {
-    let (mut world, mut migrate) = (newest(), job(with_volumes("migrate", 1, &["steps"])));
+    let (mut world, mut migrate) = (world(), job(with_volumes("migrate", 1, &["steps"])));
     migrate.task.process.container.as_mut().unwrap().mounts[0].source = Source::Bind {
         path: "/srv/steps".to_owned(),
         propagation: None,
@@ -129,7 +129,7 @@ fn a_rollback_stops_an_unchanged_job_that_reads_its_node() {
 
 #[test]
 fn the_defaults_of_docker_do_not_restart_a_service_that_has_completed() {
-    let (mut world, mut seed) = (newest(), spec("web"));
+    let (mut world, mut seed) = (world(), spec("web"));
     seed.labels
         .insert(ServiceSpec::COMPOSE.to_owned(), String::new());
     seed.task.restart.condition = RestartCondition::OnFailure;
@@ -153,7 +153,7 @@ fn the_defaults_of_docker_do_not_restart_a_service_that_has_completed() {
 
 #[test]
 fn a_rollback_removes_a_one_shot_that_keeps_failing() {
-    let mut world = newest();
+    let mut world = world();
     let with_seed = |name| {
         let mut seed = ServiceSpec {
             name: "seed".parse().unwrap(),
@@ -185,7 +185,7 @@ fn with_directory(name: &str) -> ServiceSpec {
 
 #[test]
 fn a_tie_to_a_directory_holds_against_docker_drains_and_removals() {
-    let (mut world, mut tied) = (newest(), with_directory("web"));
+    let (mut world, mut tied) = (world(), with_directory("web"));
     tied.labels
         .insert(ServiceSpec::DATA_DIRS.to_owned(), "node".to_owned());
     tied.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
@@ -215,7 +215,7 @@ fn a_tie_to_a_directory_holds_against_docker_drains_and_removals() {
 
 #[test]
 fn a_deploy_names_the_nodes_that_it_has_not_reached() {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &release("first"));
     step(&mut world, &release("second"), &only("web"));
     let mut silent = node(2);
@@ -229,7 +229,7 @@ fn a_deploy_names_the_nodes_that_it_has_not_reached() {
 
 #[test]
 fn docker_cannot_bind_a_directory_that_has_become_a_volume() {
-    let mut world = newest();
+    let mut world = world();
     check_docker_deploy(&world.state, &with_directory("web")).unwrap();
     let name = format!(
         "shop_data-{}",
@@ -247,7 +247,7 @@ fn docker_cannot_bind_a_directory_that_has_become_a_volume() {
 
 #[test]
 fn a_rollback_to_other_files_needs_force() {
-    let mut world = newest();
+    let mut world = world();
     for volume in ["old", "new"] {
         deploy(
             &mut world,
@@ -264,12 +264,7 @@ fn a_rollback_to_other_files_needs_force() {
 
 #[test]
 fn a_rollback_gives_a_completed_service_its_spec_and_no_task() {
-    [newest(), world()]
-        .into_iter()
-        .for_each(completed_service_is_rolled_back);
-}
-
-fn completed_service_is_rolled_back(mut world: World) {
+    let mut world = world();
     for name in ["first", "second"] {
         let mut wanted = release(name);
         wanted.services[0].task.restart.condition = RestartCondition::OnFailure;
@@ -288,7 +283,7 @@ fn completed_service_is_rolled_back(mut world: World) {
 
 /// A stack whose service `web` has a port with a list of clients.
 fn restricted() -> World {
-    let (mut world, mut first) = (newest(), release("first"));
+    let (mut world, mut first) = (world(), release("first"));
     let mut ingress = NetworkSpec::named("ingress".parse().unwrap());
     ingress.ingress = true;
     world
@@ -352,7 +347,7 @@ fn a_list_of_clients_follows_its_port_and_outlasts_its_stack() {
 
 #[test]
 fn the_absolute_path_of_a_directory_keeps_its_node() {
-    let (mut world, mut absolute) = (newest(), [with_directory("web")]);
+    let (mut world, mut absolute) = (world(), [with_directory("web")]);
     absolute[0].task.process.container.as_mut().unwrap().mounts[0].creates_source = true;
     let mut tied = absolute[0].clone();
     tied.labels
@@ -387,7 +382,7 @@ fn a_rollback_returns_to_a_release_that_has_outlasted_its_client() {
 #[test]
 fn a_rollback_to_another_directory_needs_force_if_its_deploy_did() {
     for forces_data in [false, true] {
-        let mut world = newest();
+        let mut world = world();
         for path in ["/srv/16/data", "/srv/17/data"] {
             let mut tied = with_directory("web");
             tied.labels
@@ -459,7 +454,7 @@ fn a_rollback_does_not_return_to_a_detached_release_that_has_failed() {
 
 /// A stack with the release `first`, which a client holds.
 fn held() -> World {
-    let mut world = newest();
+    let mut world = world();
     deploy(&mut world, &release("first"));
     let hold = HoldRequest {
         id: Id::new(1),
@@ -473,7 +468,7 @@ fn held() -> World {
 
 #[test]
 fn a_renamed_job_is_stopped_before_its_successor_starts() {
-    let mut world = newest();
+    let mut world = world();
     for name in ["migrate", "next"] {
         start(
             &mut world,
@@ -490,7 +485,7 @@ fn a_renamed_job_is_stopped_before_its_successor_starts() {
 #[test]
 fn a_renamed_job_does_not_start_beside_its_old_run() {
     let [old, new] = ["migrate", "schema"].map(|it| revision(vec![job(spec(it))]));
-    let mut world = newest();
+    let mut world = world();
     start(&mut world, &old, &whole(&old));
     let (_, text) = world.refusal(|it| deploy_stack(it, SHOP, &new, &whole(&new)));
     assert!(text.contains("still runs the program of schema"), "{text}");

@@ -61,29 +61,6 @@ fn a_migration_of_a_removed_stack_may_still_run() {
 }
 
 #[test]
-fn unnamed_volumes_hold_their_task_during_an_upgrade() {
-    let mut lab = Lab::new(3);
-    lab.command(|draft| draft.raise(crate::VOLUMES_SINCE));
-    let db = lab.start(database("db", &[]));
-    let task = lab.running(db).remove(0);
-    let status = TaskStatus {
-        unnamed_volumes: vec!["/data".to_owned()],
-        ..task.status.clone()
-    };
-    lab.leader.handle_status(N1, task.id, status);
-    lab.silence(N1);
-    lab.pass(30 * SECOND);
-    assert!(lab.reason(db).starts_with("unnamed volumes are on n1"));
-    let name = crate::unnamed_volume("db", db, "/data");
-    assert_eq!(VolumeUsers::of(&lab.state).naming(&name), ["db"]);
-    lab.edit(db, |it| {
-        drop(it.labels.insert("netd.scope".to_owned(), "node".to_owned()))
-    });
-    lab.pass(10 * SECOND);
-    assert_eq!(lab.nodes(db), [N2]);
-}
-
-#[test]
 fn a_global_task_waits_for_the_last_writer_of_its_unnamed_volume() {
     let mut lab = lab();
     let db = lab.start(ServiceSpec {

@@ -170,23 +170,6 @@ fn each_change_that_leaves_an_unnamed_volume_behind_is_warned_of() {
 }
 
 #[test]
-fn the_progress_of_a_move_has_no_files_before_the_upgrade_is_complete() {
-    let mut lab = Lab::new(3);
-    lab.command(|draft| draft.raise(crate::VOLUMES_SINCE));
-    lab.start(database("db", &["data"]));
-    lab.command(|it| command::move_volume(it, "data", N2).unwrap());
-    let progress = MoveProgress {
-        total_files: 7,
-        ..MoveProgress::default()
-    };
-    lab.report("data", VolumeEvent::Copying(progress));
-    assert_eq!(
-        lab.volume("data").moving.as_ref().unwrap().progress,
-        MoveProgress::default()
-    );
-}
-
-#[test]
 fn a_move_is_undone_when_its_task_ends_at_once() {
     [TaskState::Failed, TaskState::Complete]
         .into_iter()
