@@ -3,6 +3,7 @@
 mod check;
 mod clients;
 mod placements;
+mod readings;
 mod settings;
 mod split;
 mod undo;

@@ -6,6 +6,8 @@ use std::path::Path;
 use model::spec::{SCOPE_LABEL, clean_path, holds_data};
 use serde_json::Value;
 
+use crate::code::Code;
+use crate::finding::Finding;
 use crate::journal::{Group, Member, Phase, VolumeCopy};
 use crate::objects::{Object, Volume, items, list, text};
 use crate::spec;
@@ -36,7 +38,7 @@ pub(crate) struct Located {
     pub(crate) member: Member,
     pub(crate) stops_first: bool,
     pub(crate) notes: BTreeSet<String>,
-    pub(crate) blockers: BTreeSet<String>,
+    pub(crate) blockers: BTreeSet<Finding>,
     /// The paths at which its replicas have unnamed volumes with files. These do not move.
     pub(crate) left: BTreeSet<String>,
     /// A sentence for each copy of its volumes that does not move.
@@ -137,7 +139,7 @@ pub(crate) fn other_copies<'a>(
 }
 
 /// An obstacle for each running container of dockerd that has a volume of a group, and is none of its tasks.
-pub(crate) fn foreign_users(group: &Group, survey: &Survey) -> Vec<String> {
+pub(crate) fn foreign_users(group: &Group, survey: &Survey) -> Vec<Finding> {
     let volumes = group.volumes();
     let others = survey
         .containers()
@@ -149,10 +151,13 @@ pub(crate) fn foreign_users(group: &Group, survey: &Survey) -> Vec<String> {
                 .iter()
                 .any(|it| it.node == *node && it.source == mount.name)
         })?;
-        Some(format!(
-            "container {} on {node} uses volume {}: stop it",
-            container.name(),
-            shared.name
+        Some(Finding::new(
+            Code::UsedVolume,
+            format!(
+                "container {} on {node} uses volume {}: stop it",
+                container.name(),
+                shared.name
+            ),
         ))
     });
     obstacles.collect()
@@ -183,8 +188,8 @@ pub(crate) fn waiting_users<'a>(
     })
 }
 
-/// A sentence for each copy of a volume that has no task in the swarm, although its service has enough for all.
-pub(crate) fn idle_copies(group: &Group, survey: &Survey) -> Vec<String> {
+/// An obstacle for each copy of a volume that has no task in the swarm, although its service has enough for all.
+pub(crate) fn idle_copies(group: &Group, survey: &Survey) -> Vec<Finding> {
     let mut idle = Vec::new();
     for (name, member) in &group.services {
         let nodes = BTreeSet::from_iter(
@@ -200,7 +205,10 @@ pub(crate) fn idle_copies(group: &Group, survey: &Survey) -> Vec<String> {
         });
         idle.extend(left.map(|it| format!("the swarm has put no task of {name} on {it}, which has files of it: run `docker service update --force {name}`")));
     }
-    idle
+    Vec::from_iter(
+        idle.into_iter()
+            .map(|message| Finding::new(Code::IdleCopy, message)),
+    )
 }
 
 /// The directories of the host that a service has: by binds, and by volumes with `o=bind`.
@@ -430,9 +438,9 @@ impl Located {
                 } else {
                     "run its tasks only on the node with the right copy"
                 };
-                self.blockers.insert(format!(
-                    "volume {name} has files on {}: {remedy}",
-                    list(&chosen)
+                self.blockers.insert(Finding::new(
+                    Code::SplitVolume,
+                    format!("volume {name} has files on {}: {remedy}", list(&chosen)),
                 ));
             } else if !filled.is_subset(&chosen) {
                 self.unused.insert(format!(

@@ -1,12 +1,12 @@
-//! Reasons for which a command ends early. They travel between nodes as text, so each includes its cause.
+//! Reasons for which a command ends early. All but obstacles travel between nodes as text, so each includes its cause.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub(crate) type Result<T> = std::result::Result<T, Error>;
+use crate::code::Code;
+use crate::finding::{Finding, Ignore, lines};
 
-/// It stands between an obstacle and its name.
-pub(crate) const OFFER: &str = " (or use --ignore ";
+pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 /// A command has not done all that it was to do. It can be repeated.
 #[derive(Debug, thiserror::Error)]
@@ -31,8 +31,17 @@ pub enum Error {
     #[error("{}: {cause}", path.display())]
     File { path: PathBuf, cause: io::Error },
     /// The operator has to act first.
-    #[error("{}", .0.join("\n"))]
-    Blocked(Vec<String>),
+    #[error("{}", lines(.0).join("\n"))]
+    Blocked(Vec<Finding>),
+    /// netd has created this service, and its answer has no ID.
+    #[error("netd has given {0} no ID")]
+    NoId(String),
+    /// netd has found no image in dockerd's export of this one.
+    #[error("dockerd has sent an empty archive for {0}")]
+    EmptyArchive(String),
+    /// A manager cannot start the thread or the runtime that watches a switch.
+    #[error("{0}")]
+    Watcher(io::Error),
     /// The command has lost its hold.
     #[error("another `netctl migrate` has taken over")]
     Displaced,
@@ -70,20 +79,20 @@ impl From<serde_json::Error> for Error {
 }
 
 impl Error {
-    /// Each obstacle with its name, if the operator may accept all of them.
+    /// Each obstacle with its word of `--ignore`, if the operator may accept all of them.
     #[must_use]
-    pub fn offers(&self) -> Option<Vec<(&str, &str)>> {
-        let Self::Blocked(reasons) = self else {
+    pub fn offers(&self) -> Option<Vec<(&Finding, Ignore)>> {
+        let Self::Blocked(findings) = self else {
             return None;
         };
-        let offers = reasons
+        findings
             .iter()
-            .map(|it| it.strip_suffix(')')?.rsplit_once(OFFER));
-        offers.collect()
+            .map(|finding| Some((finding, finding.offer()?)))
+            .collect()
     }
 
-    pub(crate) fn blocked(reason: impl Into<String>) -> Self {
-        Self::Blocked(vec![reason.into()])
+    pub(crate) fn blocked(code: Code, message: impl Into<String>) -> Self {
+        Self::Blocked(vec![Finding::new(code, message)])
     }
 
     pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> Self {
@@ -116,19 +125,19 @@ impl Error {
     }
 }
 
-/// Fails if there is any reason.
-pub(crate) fn refuse(reasons: Vec<String>) -> Result<()> {
-    if reasons.is_empty() {
+/// Fails if there is any obstacle. Those that `--ignore` may accept need `Migration::refuse`.
+pub(crate) fn refuse(findings: Vec<Finding>) -> Result<()> {
+    if findings.is_empty() {
         Ok(())
     } else {
-        Err(Error::Blocked(reasons))
+        Err(Error::Blocked(findings))
     }
 }
 
-/// The reasons of a check that refuses.
-pub(crate) fn obstacles(checked: Result<()>) -> Result<Vec<String>> {
+/// The findings of a check that refuses.
+pub(crate) fn obstacles(checked: Result<()>) -> Result<Vec<Finding>> {
     match checked {
-        Err(Error::Blocked(reasons)) => Ok(reasons),
+        Err(Error::Blocked(findings)) => Ok(findings),
         other => other.map(|()| Vec::new()),
     }
 }

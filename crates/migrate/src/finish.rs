@@ -3,16 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use api::cluster::Availability;
+use api::NodeApi as _;
+use api::cluster::{Availability, Service};
 use model::spec::SwarmClaim;
 use serde_json::{Value, json};
 
+use crate::code::Code;
 use crate::data::stray_volumes;
 use crate::engine::Call;
-use crate::error::{Error, Result, refuse};
+use crate::error::{Error, Result};
+use crate::finding::{Finding, Remarks};
 use crate::journal::{Group, Journal, Phase};
 use crate::objects::{Container, Object, list, text};
-use crate::plan::{Remarks, changed, groups, revived};
+use crate::plan::{ClusterSettings, changed, check_autolock, groups, revived};
 use crate::session::Migration;
 use crate::spec::lost_change;
 use crate::step::Step;
@@ -28,7 +31,12 @@ impl Migration {
             let mut journal = Journal::read(&self.netd).await?;
             if !journal.is_final {
                 let survey = self.survey().await?;
-                self.check_end(&survey, &journal).await?;
+                self.check_ignored(&survey, &journal).await?;
+                let (services, settings) = (
+                    self.netd.services().await?,
+                    self.cluster_settings(&survey).await?,
+                );
+                self.refuse(check_end(&survey, &journal, &services, &settings))?;
                 self.copy_unused(
                     &survey,
                     &journal,
@@ -85,11 +93,12 @@ impl Migration {
                 if let Some(reason) = self.leave(machine).await? {
                     let text =
                         format!("the swarm has ended on {}, but {reason}", machine.node.name);
-                    rest.object(&self.options, "socket", text);
+                    rest.add(Code::Socket, text);
                 }
             }
-            rest.notes.into_iter().for_each(|it| (self.report)(it));
-            refuse(rest.blockers.into_iter().collect())
+            rest.accept(&self.options.ignore);
+            rest.notes.iter().cloned().for_each(self.report);
+            self.refuse(rest)
         })
         .await
     }
@@ -120,95 +129,14 @@ impl Migration {
         journal.write(&self.netd).await
     }
 
-    async fn check_end(&self, survey: &Survey, journal: &Journal) -> Result<()> {
-        let mut remarks = Remarks {
-            blockers: survey.absences().into_iter().collect(),
-            ..Remarks::default()
-        };
-        for group in groups(survey, journal) {
-            for reason in crate::guards::late_files(&group, survey) {
-                remarks.object(&self.options, "files", reason);
-            }
-            for name in changed(&group, survey) {
-                remarks.object(&self.options, name, lost_change(name));
-            }
-            if group.phase != Phase::Moved || revived(&group, survey).next().is_some() {
-                remarks.blockers.insert(format!(
-                    "the swarm still has {}: move or remove it",
-                    group.name()
-                ));
-            }
-        }
-        for name in journal
-            .groups
-            .iter()
-            .flat_map(|it| it.services.keys())
-            .filter(|name| {
-                survey.own.iter().all(|it| it.name() != *name)
-                    && survey.services.iter().any(|it| it.name() == *name)
-            })
-        {
-            remarks.object(
-                &self.options,
-                name,
-                format!("netd has no service {name}, and this would end its way back"),
-            );
-        }
-        for service in api::NodeApi::services(&self.netd).await? {
-            let ran = journal
-                .groups
-                .iter()
-                .find_map(|it| it.services.get(&service.name))
-                .map_or(0, |it| it.running as u64);
-            if service.running < service.desired.min(ran) {
-                remarks.object(
-                    &self.options,
-                    &service.name,
-                    format!(
-                        "{} lacks tasks in netd, and this would end its way back",
-                        service.name
-                    ),
-                );
-            }
-        }
-        for (machine, it) in survey
-            .containers()
-            .filter(|(_, it)| it.runs() && it.service().is_none())
-        {
-            let mut overlays = survey
-                .networks
-                .values()
-                .filter(|it| it["Name"] != "host")
-                .map(|it| text(&it["Name"]));
-            if let Some(network) =
-                overlays.find(|name| it.network_settings["Networks"][name].is_object())
-            {
-                remarks.object(
-                    &self.options,
-                    it.name(),
-                    format!(
-                        "container {} on {} would lose network {network}",
-                        it.name(),
-                        machine.node.name
-                    ),
-                );
-            }
-        }
-        self.check_autolock(survey, &mut remarks).await?;
-        for (name, reason) in survey.members().flat_map(differences) {
-            remarks.object(&self.options, name, reason);
-        }
-        for reason in scattered_volumes(survey) {
-            remarks.object(&self.options, "scattered", reason);
-        }
-        refuse(remarks.blockers.into_iter().collect())
-    }
-
     /// Returns the reason if netd has not got Docker's socket.
     async fn leave(&self, machine: &Machine) -> Result<Option<String>> {
         let (node, name) = (&machine.node, &machine.node.name);
         if let Some(fault) = &machine.fault {
-            return Err(Error::blocked(format!("node {name}: {fault}")));
+            return Err(Error::blocked(
+                Code::Absent,
+                format!("node {name}: {fault}"),
+            ));
         }
         if machine.facts.info.is_null() {
             let info = self.dockerd::<Value>(node, Call::get("/info")).await;
@@ -278,18 +206,107 @@ impl Migration {
     }
 }
 
+fn check_end(
+    survey: &Survey,
+    journal: &Journal,
+    services: &[Service],
+    settings: &ClusterSettings,
+) -> Remarks {
+    let mut remarks = Remarks {
+        blockers: survey.absences().into_iter().collect(),
+        ..Remarks::default()
+    };
+    for group in groups(survey, journal) {
+        for reason in crate::guards::late_files(&group, survey) {
+            remarks.add(Code::Files, reason);
+        }
+        for name in changed(&group, survey) {
+            remarks.add_about(Code::Changed, name, lost_change(name));
+        }
+        if group.phase != Phase::Moved || revived(&group, survey).next().is_some() {
+            remarks.add(
+                Code::NotMoved,
+                format!("the swarm still has {}: move or remove it", group.name()),
+            );
+        }
+    }
+    for name in journal
+        .groups
+        .iter()
+        .flat_map(|it| it.services.keys())
+        .filter(|name| {
+            survey.own.iter().all(|it| it.name() != *name)
+                && survey.services.iter().any(|it| it.name() == *name)
+        })
+    {
+        remarks.add_about(
+            Code::OnlyTasks,
+            name,
+            format!("netd has no service {name}, and this would end its way back"),
+        );
+    }
+    for service in services {
+        let ran = journal
+            .groups
+            .iter()
+            .find_map(|it| it.services.get(&service.name))
+            .map_or(0, |it| it.running as u64);
+        if service.running < service.desired.min(ran) {
+            remarks.add_about(
+                Code::OnlyTasks,
+                &service.name,
+                format!(
+                    "{} lacks tasks in netd, and this would end its way back",
+                    service.name
+                ),
+            );
+        }
+    }
+    for (machine, it) in survey
+        .containers()
+        .filter(|(_, it)| it.runs() && it.service().is_none())
+    {
+        let mut overlays = survey
+            .networks
+            .values()
+            .filter(|it| it["Name"] != "host")
+            .map(|it| text(&it["Name"]));
+        if let Some(network) =
+            overlays.find(|name| it.network_settings["Networks"][name].is_object())
+        {
+            remarks.add_about(
+                Code::Neighbour,
+                it.name(),
+                format!(
+                    "container {} on {} would lose network {network}",
+                    it.name(),
+                    machine.node.name
+                ),
+            );
+        }
+    }
+    check_autolock(settings, &mut remarks);
+    remarks
+        .blockers
+        .extend(survey.members().flat_map(differences));
+    for reason in scattered_volumes(survey) {
+        remarks.add(Code::Scattered, reason);
+    }
+    remarks
+}
+
 /// The obstacles of a node whose labels or availability would be lost: only netd's remain.
-fn differences((theirs, machine): (&Object, &Machine)) -> Vec<(&'static str, String)> {
+fn differences((theirs, machine): (&Object, &Machine)) -> Vec<Finding> {
     let (node, own) = (&machine.node.name, &machine.node.spec);
     let labels = theirs.spec["Labels"].as_object().into_iter().flatten();
     let mut keys = BTreeSet::from_iter(labels.map(|it| it.0).chain(own.labels.keys()));
     keys.retain(|it| json!(own.labels.get(*it)) != theirs.spec["Labels"][it]);
     let availability = text(&theirs.spec["Availability"]);
     let is_lifted = availability != "active" && own.availability == Availability::Active;
-    let labels = (!keys.is_empty()).then(|| ("labels", format!(
+    let labels = (!keys.is_empty()).then(|| Finding::new(Code::Labels, format!(
         "{node} has other values for {} in the swarm, and only netd's labels would place tasks: see `netctl node update`", list(keys)
     )));
-    let drains = is_lifted.then(|| ("drains", format!(
+    let drains = is_lifted.then(|| Finding::new(Code::Drains, format!(
         "{node} takes no tasks only in the swarm: run `netctl node update --availability {availability} {node}`"
     )));
     labels.into_iter().chain(drains).collect()

@@ -2,10 +2,11 @@
 
 use api::NodeApi as _;
 
-use crate::error::{Result, refuse};
+use crate::code::Code;
+use crate::error::Result;
+use crate::finding::Remarks;
 use crate::journal::{Group, Journal, Phase};
 use crate::objects::list;
-use crate::plan::Remarks;
 use crate::session::Migration;
 
 const NEEDED: &str = "needs the journal, and could neither return nor finish its move, and dockerd would keep its guards and links `_data`: \
@@ -26,11 +27,11 @@ impl Migration {
                     abandoned.push(group);
                 } else {
                     let reason = format!("{} {NEEDED}", group.name());
-                    remarks.object(&self.options, "journal", reason);
+                    remarks.add(Code::Journal, reason);
                 }
             }
             self.check_remains(&journal, &mut remarks).await?;
-            refuse(remarks.blockers.into_iter().collect())?;
+            self.refuse(remarks)?;
             for group in abandoned {
                 self.remove_guards(group).await?;
             }
@@ -61,7 +62,7 @@ impl Migration {
                     "`finish` has not ended dockerd on {}, and could not do so later: repeat it first",
                     it.node.name
                 );
-                remarks.object(&self.options, "socket", reason);
+                remarks.add(Code::Socket, reason);
             }
         }
         let mut idle = self.netd.cluster_volumes().await?;
@@ -71,7 +72,7 @@ impl Migration {
                 "a prune could then remove the volumes {}, and a later task would get an empty directory in place of their devices",
                 list(idle.iter().map(|it| &it.name))
             );
-            remarks.object(&self.options, "devices", reason);
+            remarks.add(Code::Devices, reason);
         }
         Ok(())
     }

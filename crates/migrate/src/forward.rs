@@ -14,14 +14,16 @@ use model::spec::unnamed_volume;
 use model::steering::Handover;
 use serde_json::Value;
 
+use crate::code::Code;
 use crate::data::{foreign_users, locate, other_copies};
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
+use crate::finding::{Finding, Remarks, lines};
 use crate::guards::late_files;
 use crate::journal::{Group, Journal, Phase, VolumeCopy};
 use crate::objects::items;
-use crate::plan::{Remarks, changed, groups, removed, select};
-use crate::room::start_order;
+use crate::plan::{changed, check_doctors, groups, removed, select};
+use crate::room::{check_room, start_order};
 use crate::session::Migration;
 use crate::spec;
 use crate::step::{Secrets, Step};
@@ -96,11 +98,11 @@ impl Migration {
     }
 
     async fn park_again(&self, survey: &Survey, group: &Group) -> Result<()> {
-        refuse(removed(group, survey).map(|it| it.1).collect())?;
+        refuse(removed(group, survey).collect())?;
         let mut remarks = Remarks::default();
         // As after a restore of netd's cluster from before a return.
         for reason in late_files(group, survey) {
-            remarks.object(&self.options, "files", reason);
+            remarks.add(Code::Files, reason);
         }
         for own in self
             .netd
@@ -114,8 +116,8 @@ impl Migration {
                 .get(&own.name)
                 .is_some_and(|it| survey.healthy.contains(&it.id))
             {
-                remarks.object(
-                    &self.options,
+                remarks.add_about(
+                    Code::OnlyTasks,
                     &own.name,
                     format!(
                         "only the swarm runs {} now, and this would stop it: start it in netd",
@@ -124,7 +126,7 @@ impl Migration {
                 );
             }
         }
-        refuse(remarks.blockers.into_iter().collect())?;
+        self.refuse(remarks)?;
         self.park_for_good(survey, group).await?;
         self.add_guards(group).await?;
         self.end_holds(survey, group).await?;
@@ -152,8 +154,8 @@ impl Migration {
             return Ok(());
         }
         let plan = self.examine(&survey, &mut waiting).await?;
-        refuse(plan.all(|it| &it.blockers))?;
-        plan.all(|it| &it.notes).into_iter().for_each(self.report);
+        refuse(plan.blockers())?;
+        plan.notes().into_iter().for_each(self.report);
         let secrets = self.on(survey.manager(), Step::Secrets).await?;
         for group in &mut waiting {
             self.prepare_group(&survey, &secrets, group).await?;
@@ -186,9 +188,14 @@ impl Migration {
                     // Earlier groups have taken time, and room.
                     let mut remarks = Remarks::default();
                     remarks.blockers.extend(foreign_users(group, &now));
-                    self.check_room(Side::Netd, &now, group, &mut remarks)
-                        .await?;
-                    refuse(remarks.blockers.into_iter().collect())?;
+                    check_room(
+                        Side::Netd,
+                        &now,
+                        &self.netd.tasks().await?,
+                        group,
+                        &mut remarks,
+                    );
+                    self.refuse(remarks)?;
                     self.hold_volumes(&now, group).await?;
                 }
                 journal.enter(&self.netd, group, Phase::Switching).await?;
@@ -249,7 +256,7 @@ impl Migration {
                 .await?;
             let id = crate::objects::text(&created["ID"])
                 .parse()
-                .map_err(|_| Error::blocked(format!("netd has given {name} no ID")))?;
+                .map_err(|_| Error::NoId(name.clone()))?;
             let rename = |it: &VolumeCopy| VolumeCopy {
                 name: it
                     .unnamed_at
@@ -341,7 +348,12 @@ impl Migration {
                 services
                     .iter()
                     .filter(|it| !spec::is_parked(&it.spec))
-                    .map(|it| format!("{} has been started in netd without its volumes", it.name()))
+                    .map(|it| {
+                        Finding::new(
+                            Code::ForeignService,
+                            format!("{} has been started in netd without its volumes", it.name()),
+                        )
+                    })
                     .collect(),
             )?;
             (self.report)(format!("{}: moving the volumes", group.name()));
@@ -366,9 +378,9 @@ impl Migration {
         parked.sort_by_cached_key(|it| start_order(survey, &group.services[it.name()]));
         for own in parked {
             let member = &group.services[own.name()];
-            let service = survey
-                .service(&member.id)
-                .ok_or_else(|| Error::blocked(format!("the swarm has lost {}", own.name())))?;
+            let service = survey.service(&member.id).ok_or_else(|| {
+                Error::blocked(Code::Removed, format!("the swarm has lost {}", own.name()))
+            })?;
             self.update(Side::Netd, &own.id, |it| {
                 *it = spec::translate(service, survey, member)
             })
@@ -381,17 +393,16 @@ impl Migration {
         let _ = self.park_for_good(survey, group).await;
         let _ = self.add_guards(group).await;
         self.await_health(survey, group).await?;
-        self.until(async || self.idle_volumes(group).await).await
+        self.until(async || Ok(lines(&self.idle_volumes(group).await?)))
+            .await
     }
 
-    /// A reason for each volume that a task of the swarm has had, and none of its service has in netd.
-    async fn idle_volumes(&self, group: &Group) -> Result<Vec<String>> {
+    /// An obstacle for each volume that a task of the swarm has had, and none of its service has in netd.
+    pub(crate) async fn idle_volumes(&self, group: &Group) -> Result<Vec<Finding>> {
         let (own, tasks) = (self.netd.cluster_volumes().await?, self.netd.tasks().await?);
         let mut reasons = Vec::new();
         for (name, member) in &group.services {
-            let is_waived = [format!("volumes:{name}"), format!("tasks:{name}")]
-                .iter()
-                .any(|it| self.options.ignore.contains(it));
+            let is_waived = self.ignores(Code::Volumes, name) || self.ignores(Code::Tasks, name);
             let is_task = |user: &String| {
                 tasks
                     .iter()
@@ -417,9 +428,10 @@ impl Migration {
             });
             let idle = idle.filter(|_| member.running > 0 && !is_waived);
             reasons.extend(idle.map(|it| {
-                format!(
-                    "{name} runs without its volume {} on {} (or use --ignore volumes:{name})",
-                    it.name, it.node
+                Finding::about(
+                    Code::Volumes,
+                    name,
+                    format!("{name} runs without its volume {} on {}", it.name, it.node),
                 )
             }));
         }
@@ -443,11 +455,14 @@ impl Migration {
         self.until(async || {
             let lacking = self.lacking_tasks(Side::Netd, group).await?;
             if !lacking.is_empty() {
-                return Ok(lacking);
+                return Ok(lines(&lacking));
             }
-            let (findings, unsteady) =
+            let (doctors, unsteady) =
                 tokio::try_join!(self.doctors(survey), self.unsteady_tasks(Side::Netd, group))?;
-            Ok(unsteady.into_iter().chain(findings.blockers).collect())
+            let mut remarks = Remarks::default();
+            check_doctors(&doctors, &mut remarks);
+            remarks.accept(&self.options.ignore);
+            Ok(lines(unsteady.iter().chain(&remarks.blockers)))
         })
         .await?;
         self.await_listeners(Side::Netd, survey, group).await?;
@@ -458,10 +473,12 @@ impl Migration {
     }
 }
 
-fn lost_members(group: &Group, survey: &Survey) -> Vec<String> {
+fn lost_members(group: &Group, survey: &Survey) -> Vec<Finding> {
     let all = group.services.iter();
     let lost = all.filter(|it| survey.service(&it.1.id).is_none());
-    Vec::from_iter(lost.map(|it| format!("the swarm has lost {}", it.0)))
+    Vec::from_iter(
+        lost.map(|it| Finding::new(Code::Removed, format!("the swarm has lost {}", it.0))),
+    )
 }
 
 /// Whether the swarm's services have the specs, and running ones the image, nodes and volumes, that the journal says.

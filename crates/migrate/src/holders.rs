@@ -13,11 +13,12 @@ use model::spec::clean_path;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::code::Code;
 use crate::engine::Call;
-use crate::error::{Error, Result, found, refuse};
+use crate::error::{Error, Result, found};
+use crate::finding::Remarks;
 use crate::journal::{Group, VolumeCopy};
 use crate::objects::{Container, MountPoint, Object, Volume, is_unnamed, text};
-use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
 use crate::step::Step;
@@ -122,18 +123,18 @@ impl Migration {
         let mut remarks = Remarks::default();
         let faults = try_join_all(group.volumes().into_iter().map(hold)).await?;
         for reason in faults.into_iter().flatten() {
-            remarks.object(&self.options, "prunes", reason);
+            remarks.add(Code::Prunes, reason);
         }
-        refuse(remarks.blockers.into_iter().collect())
+        self.refuse(remarks)
     }
 
     /// The nodes on which no holder of a group's volumes could run.
-    pub(crate) async fn check_holders(
+    pub(crate) async fn nodes_without_holder(
         &self,
         survey: &Survey,
         group: &Group,
-        remarks: &mut Remarks,
-    ) -> Result<()> {
+    ) -> Result<Vec<String>> {
+        let mut nodes = Vec::new();
         let is_exposed = |machine: &&Machine| {
             let mut here = group.volumes().into_iter();
             here.any(|it| {
@@ -148,11 +149,10 @@ impl Migration {
                 .await?
                 .is_empty()
             {
-                let reason = exposure(&machine.node.name, "install catatonit");
-                remarks.object(&self.options, "prunes", reason);
+                nodes.push(machine.node.name.clone());
             }
         }
-        Ok(())
+        Ok(nodes)
     }
 
     /// Undoes that, once they have left. A node may have left since, too.
@@ -231,7 +231,7 @@ fn removal(holder: &Container) -> Call {
     Call::delete(format!("/containers/{}?force=1", holder.id))
 }
 
-fn exposure(node: &str, cause: &str) -> String {
+pub(crate) fn exposure(node: &str, cause: &str) -> String {
     format!(
         "{node}: no container can hold the volumes while their tasks are stopped, so `docker system prune --volumes` would delete them: {cause}"
     )

@@ -14,6 +14,7 @@ use model::spec::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::code::Code;
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::objects::{Object, list, text};
@@ -309,6 +310,7 @@ impl Journal {
         let earlier = versions(netd).await?;
         if earlier.keys().any(|it| *it > self.number) {
             return Err(Error::blocked(
+                Code::Concurrent,
                 "another `netctl migrate` has changed the journal",
             ));
         }

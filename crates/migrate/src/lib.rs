@@ -6,7 +6,8 @@
 //! ```
 //!
 //! Each command reads both clusters (`survey`), decides without I/O (`plan`, `data`, `spec`), and acts in steps that can be
-//! repeated. The `journal` is written before each step that makes the swarm forget something.
+//! repeated. The `journal` is written before each step that makes the swarm forget something. An obstacle is a `finding`
+//! with a `code`.
 #![forbid(unsafe_code)]
 #![cfg_attr(
     not(target_os = "linux"),
@@ -15,14 +16,17 @@
 
 mod back;
 mod claims;
+mod code;
 mod data;
 mod engine;
 mod error;
+mod finding;
 mod finish;
 mod forget;
 mod forward;
 mod guards;
 mod holders;
+mod ignored;
 mod interrupt;
 mod journal;
 mod listeners;
@@ -46,11 +50,13 @@ mod survey;
 mod switch;
 
 pub use claims::{LiveClaims, live_claims};
+pub use code::Code;
 pub use error::Error;
+pub use finding::{Finding, Ignore, IgnoreError, Remarks};
 pub use journal::{JOURNAL_PREFIX, Phase};
 #[cfg(target_os = "linux")]
 pub use node::serve;
-pub use plan::{GroupPlan, Plan, Remarks, ServicePlan};
+pub use plan::{GroupPlan, Plan, ServicePlan};
 #[cfg(target_os = "linux")]
 pub use restore::returned;
 pub use session::{Migration, Options};

@@ -6,7 +6,9 @@ use std::net::SocketAddr;
 use futures_util::future::try_join_all;
 use model::FIRST_EPHEMERAL;
 
+use crate::code::Code;
 use crate::error::Result;
+use crate::finding::{Finding, Ignore, lines};
 use crate::journal::{Group, Member};
 use crate::objects::items;
 use crate::plan::stated_texts;
@@ -57,23 +59,31 @@ impl Migration {
         survey: &Survey,
         group: &Group,
     ) -> Result<()> {
-        if self.options.ignore.iter().any(|it| it == "listeners") {
-            return Ok(());
+        self.until(async || Ok(lines(&self.late_listeners(side, survey, group).await?)))
+            .await
+    }
+
+    /// An obstacle for each service with a task that does not listen on them yet.
+    pub(crate) async fn late_listeners(
+        &self,
+        side: Side<'_>,
+        survey: &Survey,
+        group: &Group,
+    ) -> Result<Vec<Finding>> {
+        if self.options.ignore.contains(&Ignore::Code(Code::Listeners)) {
+            return Ok(Vec::new());
         }
-        let is_awaited = |name: &str| !self.options.ignore.contains(&format!("tasks:{name}"));
+        let is_awaited = |name: &str| !self.ignores(Code::Tasks, name);
         // No switch of ports follows the start of a group with data.
         let is_needed = |machine: &Machine| {
             let mut data = group.services.values().flat_map(Member::data_nodes);
             !group.stops_first || data.any(|it| *it == machine.node.name)
         };
-        self.until(async || {
-            let all = self.listeners_of(side, survey, is_needed).await?;
-            let awaited = group.services.iter().filter(|it| is_awaited(it.0));
-            Ok(awaited
-                .filter_map(|(name, it)| late(&all, name, it))
-                .collect())
-        })
-        .await
+        let all = self.listeners_of(side, survey, is_needed).await?;
+        let awaited = group.services.iter().filter(|it| is_awaited(it.0));
+        Ok(awaited
+            .filter_map(|(name, member)| late(&all, name, member))
+            .collect())
     }
 
     pub(crate) async fn listeners(&self, side: Side<'_>, survey: &Survey) -> Result<Vec<Listener>> {
@@ -122,8 +132,8 @@ fn used_ports(
     used.collect()
 }
 
-/// A reason unless a service has a task, and all have their ports. One that has ended has none.
-fn late(all: &[Listener], name: &str, member: &Member) -> Option<String> {
+/// An obstacle unless a service has a task, and all have their ports. One that has ended has none.
+fn late(all: &[Listener], name: &str, member: &Member) -> Option<Finding> {
     let own = Vec::from_iter(Listener::of(all, name));
     let is_served = |port: &&u16| !own.is_empty() && own.iter().all(|it| it.serves(**port));
     let is_local = |port: &&u16| {
@@ -139,7 +149,10 @@ fn late(all: &[Listener], name: &str, member: &Member) -> Option<String> {
     let port = member.listeners.iter().find(|it| !is_served(it));
     let (port, address) = port.map(|it| (it, "0.0.0.0 or `::`")).or_else(local)?;
     (member.replicas != Some(0)).then(|| {
-        format!("{name} does not listen on port {port} in all tasks: it needs {address} there (or use --ignore listeners)")
+        Finding::new(
+            Code::Listeners,
+            format!("{name} does not listen on port {port} in all tasks: it needs {address} there"),
+        )
     })
 }
 

@@ -2,9 +2,10 @@
 
 use api::NodeApi as _;
 
-use crate::error::{Result, refuse};
+use crate::code::Code;
+use crate::error::Result;
+use crate::finding::Remarks;
 use crate::journal::{Group, Phase, VolumeCopy};
-use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
 use crate::survey::Survey;
@@ -50,10 +51,10 @@ impl Migration {
                 .is_some_and(|it| !spec::is_parked(&it.spec) && spec::replicas(&it.spec) == Some(0))
                 && ended.is_some_and(|it| spec::replicas(&it.spec) > Some(0))
             {
-                remarks.object(&self.options, name, format!("{name} has 0 replicas in {place}, and this would stop its only tasks: scale it up there"));
+                remarks.add_about(Code::OnlyTasks, name, format!("{name} has 0 replicas in {place}, and this would stop its only tasks: scale it up there"));
             }
         }
-        refuse(remarks.blockers.into_iter().collect())
+        self.refuse(remarks)
     }
 
     /// Refuses a start in the swarm if dockerd lacks the files of a volume.
@@ -74,8 +75,8 @@ impl Migration {
                 "volume {name} on {} has lost its files: unless its task removes all when it stops, restore them into dockerd's volume",
                 copy.node
             );
-            remarks.object(&self.options, &format!("empty:{name}"), reason);
+            remarks.add_about(Code::Empty, name, reason);
         }
-        refuse(remarks.blockers.into_iter().collect())
+        self.refuse(remarks)
     }
 }

@@ -20,13 +20,14 @@ use tokio::process::Command;
 use tokio::sync::Mutex;
 
 pub(crate) use self::facts::volumes;
+use crate::code::Code;
 use crate::engine::Call;
 use crate::error::{Error, Result, found};
 use crate::holders::{hold_volume, start_holder};
 use crate::objects::{Container, Volume, items, list, text};
 use crate::spec::MOVED;
 use crate::spellings::Spellings;
-use crate::step::{Request, Step};
+use crate::step::{Obstructed, Request, Step};
 
 /// Held while files move: the step of a killed client may still run when the next client repeats it.
 static MOVING: Mutex<()> = Mutex::const_new(());
@@ -41,6 +42,14 @@ pub async fn serve(netd: &dyn NodeApi, client: Client, request: Value) -> Result
         netd,
         dockerd: Client::new(socket),
     };
+    match execute(node, client, step).await {
+        Err(Error::Blocked(findings)) => Ok(json!(Obstructed::Findings(findings))),
+        answer => answer,
+    }
+}
+
+async fn execute(node: Daemons<'_>, client: Client, step: Step) -> Result<Value> {
+    let netd = node.netd;
     Ok(match step {
         Step::Facts => json!(facts::read(&node).await?),
         Step::Holdings => json!(facts::holdings(&node).await?),
@@ -234,7 +243,7 @@ impl Daemons<'_> {
             .download(&self.dockerd)
             .await?;
         let loaded = self.netd.load_images(archive).await?.pop();
-        loaded.ok_or_else(|| Error::blocked(format!("dockerd has sent an empty archive for {id}")))
+        loaded.ok_or_else(|| Error::EmptyArchive(id.to_owned()))
     }
 
     async fn scripts(&self, names: Vec<String>, is_return: bool) -> Result<Vec<String>> {
@@ -264,10 +273,13 @@ impl Daemons<'_> {
             .iter()
             .find(|it| it.runs() && it.volumes().any(|it| it.name == name))
         {
-            return Err(Error::blocked(format!(
-                "container {} of dockerd uses volume {name}: stop it",
-                user.name()
-            )));
+            return Err(Error::blocked(
+                Code::UsedVolume,
+                format!(
+                    "container {} of dockerd uses volume {name}: stop it",
+                    user.name()
+                ),
+            ));
         }
         found(
             Call::get(format!("/volumes/{name}"))
@@ -329,9 +341,12 @@ impl Daemons<'_> {
             }
         };
         if own.is_some_and(|it| it.options != place.options) {
-            return Err(Error::blocked(format!(
-                "dockerd's volume {name} has other options than netd's: save its files, then remove it there"
-            )));
+            return Err(Error::blocked(
+                Code::OtherVolume,
+                format!(
+                    "dockerd's volume {name} has other options than netd's: save its files, then remove it there"
+                ),
+            ));
         }
         Ok(place)
     }
@@ -385,9 +400,10 @@ impl Daemons<'_> {
             return Ok(None);
         }
         if let Some(user) = own.iter().flat_map(|it| &it.used_by).next() {
-            return Err(Error::blocked(format!(
-                "container {user} of netd has volume {name}: remove it"
-            )));
+            return Err(Error::blocked(
+                Code::UsedVolume,
+                format!("container {user} of netd has volume {name}: remove it"),
+            ));
         }
         let former = match former.filter(|it| it != name) {
             Some(former) => self.idle_volume(&former).await?.map(|it| it.mountpoint),

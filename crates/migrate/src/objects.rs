@@ -45,6 +45,12 @@ impl Object {
             .unwrap_or(self.name())
     }
 
+    /// Whether a service has a port in the routing mesh.
+    pub(crate) fn is_in_mesh(&self) -> bool {
+        let mut ports = items(&self.endpoint["Ports"]).iter();
+        ports.any(|port| port["PublishMode"] != "host")
+    }
+
     /// Of a secret or config.
     pub(crate) fn is_template(&self) -> bool {
         self.spec["Templating"].is_object()

@@ -2,25 +2,29 @@
 
 mod networks;
 mod nodes;
+mod readings;
 mod servers;
 mod services;
 mod tasks;
 
 use std::collections::BTreeSet;
 
-use api::NodeApi as _;
 use serde::Serialize;
-use serde_json::Value;
 
 pub(crate) use self::networks::{is_leftover, network_conflict, subnets};
-pub(crate) use self::nodes::split_watchers;
+pub(crate) use self::nodes::{check_autolock, check_doctors, check_hosts, split_watchers};
+use self::readings::Readings;
+pub(crate) use self::readings::{ClusterSettings, HostReadings};
 pub(crate) use self::services::stated_texts;
+pub(crate) use self::tasks::lack_of_paths;
+use crate::code::Code;
 use crate::data::{foreign_users, locate, stray_volumes};
-use crate::engine::Call;
-use crate::error::{Error, OFFER, Result, refuse};
+use crate::error::{Error, Result, refuse};
+use crate::finding::{Finding, Remarks};
 use crate::guards::{gaps, late_files};
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
-use crate::objects::{Object, items, list, text};
+use crate::objects::{Object, list, text};
+use crate::room::check_room;
 use crate::session::{Migration, Options};
 use crate::spec::{self, lost_change};
 use crate::survey::Survey;
@@ -70,41 +74,43 @@ pub struct ServicePlan {
     pub remarks: Remarks,
 }
 
-/// Sentences for the operator.
-#[derive(Debug, Default, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Remarks {
-    /// Differences between the two clusters.
-    pub notes: BTreeSet<String>,
-    /// Reasons for which `move` refuses.
-    pub blockers: BTreeSet<String>,
-}
-
-impl Remarks {
-    /// Adds an obstacle that the operator can accept by its name.
-    pub(crate) fn object(&mut self, options: &Options, name: &str, reason: String) {
-        if options.ignore.iter().any(|it| it == name) {
-            self.notes.insert(reason);
-        } else {
-            self.blockers.insert(format!("{reason}{OFFER}{name})"));
-        }
-    }
-}
-
 impl Plan {
-    /// Sentences of all levels, those of services with their names.
-    pub fn all(&self, kind: fn(&Remarks) -> &BTreeSet<String>) -> Vec<String> {
-        let services = self.groups.iter().flat_map(|it| &it.services);
-        let of_services = services.flat_map(|service| {
-            kind(&service.remarks)
-                .iter()
-                .map(|it| format!("{}: {it}", service.name))
+    /// The obstacles of all levels, those of services with their names.
+    #[must_use]
+    pub fn blockers(&self) -> Vec<Finding> {
+        let of_services = self.services().flat_map(|service| {
+            service.remarks.blockers.iter().map(|finding| Finding {
+                message: format!("{}: {}", service.name, finding.message),
+                ..finding.clone()
+            })
         });
-        kind(&self.remarks)
+        self.remarks
+            .blockers
             .iter()
             .cloned()
             .chain(of_services)
             .collect()
+    }
+
+    /// The notes of all levels, in the same form.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let of_services = self.services().flat_map(|service| {
+            service
+                .remarks
+                .notes
+                .iter()
+                .map(|note| format!("{}: {note}", service.name))
+        });
+        self.remarks
+            .notes
+            .iter()
+            .cloned()
+            .chain(of_services)
+            .collect()
+    }
+
+    fn services(&self) -> impl Iterator<Item = &ServicePlan> {
+        self.groups.iter().flat_map(|group| &group.services)
     }
 }
 
@@ -168,16 +174,13 @@ pub(crate) fn changed<'a>(
     all.map(|it| it.0)
 }
 
-/// The services of a moved group that have been removed from netd, each with a sentence.
-pub(crate) fn removed<'a>(
-    group: &'a Group,
-    survey: &'a Survey,
-) -> impl Iterator<Item = (&'a String, String)> {
+/// An obstacle for each service of a moved group that has been removed from netd.
+pub(crate) fn removed<'a>(group: &'a Group, survey: &'a Survey) -> impl Iterator<Item = Finding> {
     let names = group
         .services
         .keys()
         .filter(|it| group.phase == Phase::Moved && survey.own(it).is_none());
-    names.map(|it| (it, format!("only the swarm has {it} now: deploy it to netd, use `docker service rm` there, or run `netctl migrate back`")))
+    names.map(|it| Finding::new(Code::Removed, format!("only the swarm has {it} now: deploy it to netd, use `docker service rm` there, or run `netctl migrate back`")))
 }
 
 /// An obstacle for each volume of a single task that another service has on another node: netd keeps one copy of it.
@@ -242,9 +245,10 @@ pub(crate) fn select(mut all: Vec<Group>, stacks: &[String]) -> Result<Vec<Group
         .iter()
         .find(|name| all.iter().all(|it| !it.stacks.contains(*name)))
     {
-        return Err(Error::blocked(format!(
-            "the swarm has no stack {name}: `netctl migrate status` lists them"
-        )));
+        return Err(Error::blocked(
+            Code::Stacks,
+            format!("the swarm has no stack {name}: `netctl migrate status` lists them"),
+        ));
     }
     if !stacks.is_empty() {
         all.retain(|group| stacks.iter().any(|it| group.stacks.contains(it)));
@@ -252,10 +256,13 @@ pub(crate) fn select(mut all: Vec<Group>, stacks: &[String]) -> Result<Vec<Group
             .iter()
             .find(|it| it.stacks.iter().any(|it| !stacks.contains(it)))
         {
-            return Err(Error::blocked(format!(
-                "{} share networks, volumes or host ports, and move together: name all of them",
-                group.name()
-            )));
+            return Err(Error::blocked(
+                Code::Stacks,
+                format!(
+                    "{} share networks, volumes or host ports, and move together: name all of them",
+                    group.name()
+                ),
+            ));
         }
     }
     Ok(all)
@@ -283,7 +290,7 @@ pub(crate) fn revived<'a>(
 fn later_events(group: &Group, survey: &Survey) -> Vec<String> {
     let mut notes = [gaps(group, survey), late_files(group, survey)].concat();
     notes.extend(changed(group, survey).map(|it| lost_change(it)));
-    notes.extend(removed(group, survey).map(|it| it.1));
+    notes.extend(removed(group, survey).map(|finding| finding.message));
     let is_lost =
         |it: &(&String, &Member)| group.phase == Phase::Moved && survey.service(&it.1.id).is_none();
     let lost = list(group.services.iter().filter(is_lost).map(|it| it.0));
@@ -334,6 +341,7 @@ impl Migration {
             return Ok(plan);
         }
         let survey = self.survey().await?;
+        self.check_ignored(&survey, &journal).await?;
         let mut plan = self
             .examine(&survey, &mut groups(&survey, &journal))
             .await?;
@@ -355,93 +363,8 @@ impl Migration {
     /// Also records the order of stops in the groups that have not begun to move.
     pub(crate) async fn examine(&self, survey: &Survey, groups: &mut [Group]) -> Result<Plan> {
         self.check_stop_order(survey, &[])?;
-        let mut plan = Plan {
-            remarks: self.examine_nodes(survey, groups).await?,
-            groups: Vec::new(),
-            next: next(groups, survey),
-        };
-        let configs: Vec<Object> = Call::get("/configs").to(&self.netd).await?;
-        let mut networks: Vec<Value> = Call::get("/networks").to(&self.netd).await?;
-        networks.retain(|it| !is_leftover(it, survey));
-        let around = services::Surroundings {
-            volumes: self.netd.cluster_volumes().await?,
-            networks,
-            listeners: self
-                .listeners(Side::Swarm(survey.manager()), survey)
-                .await?,
-            spellings: self.spellings(survey).await,
-        };
-        for group in groups {
-            let mut doubt = None;
-            if group.phase == Phase::Swarm {
-                let roles = servers::roles(survey, &around.listeners, group);
-                group.stops = roles.stops(&self.options.stop_order);
-                doubt = roles
-                    .doubt(&self.options.stop_order)
-                    .filter(|_| group.stops_first);
-            }
-            let mut all = Vec::new();
-            for (name, member) in &group.services {
-                let mut shown = ServicePlan {
-                    name: name.clone(),
-                    data: services::data(member, survey),
-                    remarks: Remarks::default(),
-                };
-                if let Some(service) = survey
-                    .service(&member.id)
-                    .filter(|_| group.phase == Phase::Swarm)
-                {
-                    shown.remarks = services::examine(
-                        service,
-                        survey,
-                        &around,
-                        &self.options,
-                        group.stops_first,
-                    );
-                    if let Some((_, reason)) = doubt.take_if(|it| it.0 == *name) {
-                        shown.remarks.object(&self.options, "order", reason);
-                    }
-                    if group.stops_first
-                        && group.services.len() > 1
-                        && !spec::is_job(&service.spec)
-                        && (spec::gives_up(&service.spec) || spec::restarts_late(&service.spec))
-                    {
-                        shown.remarks.object(&self.options, name, "all services of its group start at once, and it stays down if it fails to reach one: let it restart without a limit, and within 30 s".to_owned());
-                    }
-                    for network in survey
-                        .networks_of(service)
-                        .filter(|it| it["Driver"] == "overlay")
-                    {
-                        let conflicts = networks::conflicts(network, &around.networks);
-                        shown.remarks.blockers.extend(conflicts);
-                    }
-                    let replaced = services::replaced_configs(service, survey, &configs);
-                    shown.remarks.blockers.extend(replaced);
-                    self.examine_tasks(survey, service, &mut shown.remarks)
-                        .await?;
-                    self.try_spec(spec::translate(service, survey, member), &mut shown.remarks)
-                        .await?;
-                }
-                all.push(shown);
-            }
-            if group.phase == Phase::Swarm {
-                plan.remarks.blockers.extend(split_volumes(group, survey));
-                plan.remarks.blockers.extend(foreign_users(group, survey));
-                self.check_scripts(survey, group, &mut plan.remarks).await?;
-                self.check_holders(survey, group, &mut plan.remarks).await?;
-                self.check_room(Side::Netd, survey, group, &mut plan.remarks)
-                    .await?;
-            }
-            plan.remarks.notes.extend(later_events(group, survey));
-            plan.groups.push(GroupPlan {
-                stacks: group.stacks.clone(),
-                phase: group.phase,
-                stops_first: group.stops_first,
-                stop_order: group.stops.clone(),
-                services: all,
-            });
-        }
-        Ok(plan)
+        let readings = self.readings(survey, groups).await?;
+        Ok(decide(survey, &readings, groups, &self.options))
     }
 
     /// `begun` are the groups that have their order.
@@ -453,38 +376,105 @@ impl Migration {
         let omitted = begun.iter().flat_map(|it| it.omitted(stated));
         let omitted = omitted
             .map(|it| format!("--stop-order lacks {it}, which would stop before its clients"));
-        refuse(unknown.chain(omitted).collect())
+        refuse(
+            unknown
+                .chain(omitted)
+                .map(|message| Finding::new(Code::StopOrder, message))
+                .collect(),
+        )
     }
+}
 
-    /// Has netd check a spec, without the objects that only `prepare` brings.
-    async fn try_spec(&self, mut spec: Value, remarks: &mut Remarks) -> Result<()> {
-        let task = &mut spec["TaskTemplate"];
-        task["Networks"] = items(&task["Networks"])
-            .iter()
-            .filter(|it| it["Target"] == "host")
-            .cloned()
-            .collect();
-        for kind in ["Secrets", "Configs"] {
-            task["ContainerSpec"][kind] = Value::Null;
+fn decide(survey: &Survey, readings: &Readings, groups: &mut [Group], options: &Options) -> Plan {
+    let mut plan = Plan {
+        remarks: nodes::examine(survey, readings, groups),
+        groups: Vec::new(),
+        next: next(groups, survey),
+    };
+    for group in groups {
+        let mut doubt = None;
+        if group.phase == Phase::Swarm {
+            let roles = servers::roles(survey, &readings.listeners, group);
+            group.stops = roles.stops(&options.stop_order);
+            doubt = roles
+                .doubt(&options.stop_order)
+                .filter(|_| group.stops_first);
+            for reason in split_volumes(group, survey) {
+                plan.remarks.add(Code::SplitVolume, reason);
+            }
+            plan.remarks.blockers.extend(foreign_users(group, survey));
+            check_hosts(&readings.hosts[&group.name()], &mut plan.remarks);
+            check_room(
+                Side::Netd,
+                survey,
+                &readings.tasks,
+                group,
+                &mut plan.remarks,
+            );
         }
-        match Call::post("/service-plan", spec)
-            .to::<Value>(&self.netd)
-            .await
-        {
-            Ok(answer) => remarks.notes.extend(
-                items(&answer["Warnings"])
-                    .iter()
-                    .map(|it| text(it).to_owned()),
-            ),
-            Err(Error::Refused { message, .. }) => drop(
-                remarks
-                    .blockers
-                    .insert(format!("netd refuses it: {message}")),
-            ),
-            Err(error) => return Err(error),
+        let mut all = Vec::new();
+        for (name, member) in &group.services {
+            let mut remarks = Remarks::default();
+            if let Some(service) = survey
+                .service(&member.id)
+                .filter(|_| group.phase == Phase::Swarm)
+            {
+                remarks = examine_service(service, survey, readings, group);
+                if let Some((_, reason)) = doubt.take_if(|(server, _)| server == name) {
+                    remarks.add(Code::Order, reason);
+                }
+                remarks.accept(&options.ignore);
+            }
+            all.push(ServicePlan {
+                name: name.clone(),
+                data: services::data(member, survey),
+                remarks,
+            });
         }
-        Ok(())
+        plan.remarks.notes.extend(later_events(group, survey));
+        plan.groups.push(GroupPlan {
+            stacks: group.stacks.clone(),
+            phase: group.phase,
+            stops_first: group.stops_first,
+            stop_order: group.stops.clone(),
+            services: all,
+        });
     }
+    plan.remarks.accept(&options.ignore);
+    plan
+}
+
+fn examine_service(
+    service: &Object,
+    survey: &Survey,
+    readings: &Readings,
+    group: &Group,
+) -> Remarks {
+    let mut remarks = services::examine(service, survey, readings, group.stops_first);
+    if group.stops_first
+        && group.services.len() > 1
+        && !spec::is_job(&service.spec)
+        && (spec::gives_up(&service.spec) || spec::restarts_late(&service.spec))
+    {
+        remarks.add_about(Code::Restarts, service.name(), "all services of its group start at once, and it stays down if it fails to reach one: let it restart without a limit, and within 30 s");
+    }
+    for network in survey
+        .networks_of(service)
+        .filter(|network| network["Driver"] == "overlay")
+    {
+        remarks
+            .blockers
+            .extend(networks::conflicts(network, &readings.networks));
+    }
+    let replaced = services::replaced_configs(service, survey, &readings.configs);
+    remarks.blockers.extend(replaced);
+    let own = &readings.services[&service.id];
+    tasks::examine(survey, service, &own.tasks, &mut remarks);
+    match &own.admission {
+        Ok(warnings) => remarks.notes.extend(warnings.iter().cloned()),
+        Err(message) => remarks.add(Code::Refused, format!("netd refuses it: {message}")),
+    }
+    remarks
 }
 
 #[cfg(test)]

@@ -9,11 +9,13 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 
+use crate::code::Code;
 use crate::engine::Call;
 use crate::error::{Error, Result, found, refuse};
+use crate::finding::Remarks;
 use crate::journal::{Group, Journal, Phase};
 use crate::objects::{Object, Volume, items, list, text};
-use crate::plan::{Remarks, groups, is_leftover, network_conflict};
+use crate::plan::{groups, is_leftover, network_conflict};
 use crate::session::Migration;
 use crate::spec;
 use crate::step::{Secrets, Step};
@@ -51,6 +53,7 @@ impl Migration {
         let mut journal = Journal::read(&self.netd).await?;
         if journal.is_final {
             return Err(Error::blocked(
+                Code::Ended,
                 "`netctl migrate finish` has ended the swarm",
             ));
         }
@@ -59,6 +62,7 @@ impl Migration {
             group.is_leaving &= group.phase == Phase::Returning;
         }
         let survey = self.survey().await?;
+        self.check_ignored(&survey, &journal).await?;
         journal.claims = crate::claims::of_swarm(&survey);
         journal.sockets.extend(
             survey
@@ -155,8 +159,8 @@ impl Migration {
                 labels: it.labels.clone(),
             };
             if let Err(error) = self.on::<()>(&machine.node, Step::Declare(spec)).await {
-                remarks.object(
-                    &self.options,
+                remarks.add_about(
+                    Code::RefusedDevice,
                     &it.name,
                     format!(
                         "netd does not get volume {} on {}: {error}",
@@ -165,7 +169,7 @@ impl Migration {
                 );
             }
         }
-        refuse(remarks.blockers.into_iter().collect())
+        self.refuse(remarks)
     }
 
     /// Once netd has services, a change could stop their tasks: no node is then drained.
@@ -243,9 +247,12 @@ impl Migration {
                     "secret {name} comes from a plugin, and is not copied"
                 ));
             } else if self.named("secret", name).await?.is_none() {
-                return Err(Error::blocked(format!(
-                    "secret {name} cannot be read from the swarm's log, as in FIPS mode: create it in netd"
-                )));
+                return Err(Error::blocked(
+                    Code::UnreadableSecret,
+                    format!(
+                        "secret {name} cannot be read from the swarm's log, as in FIPS mode: create it in netd"
+                    ),
+                ));
             }
         }
         Ok(())
@@ -281,9 +288,10 @@ impl Migration {
         }
         let created: Value = match Call::post("/networks/create", spec).to(&self.netd).await {
             Err(Error::Refused { message, .. }) => {
-                return Err(Error::blocked(format!(
-                    "netd refuses network {name}: {message}"
-                )));
+                return Err(Error::blocked(
+                    Code::Refused,
+                    format!("netd refuses network {name}: {message}"),
+                ));
             }
             created => created?,
         };
@@ -329,10 +337,13 @@ impl Migration {
                 .await
                 .map(drop);
         };
-        let outdated = Error::blocked(format!(
-            "{kind} {} has other data in netd: remove the outdated one",
-            own.name()
-        ));
+        let outdated = Error::blocked(
+            Code::OtherData,
+            format!(
+                "{kind} {} has other data in netd: remove the outdated one",
+                own.name()
+            ),
+        );
         if own.is_template() != spec["Templating"].is_object() {
             return Err(outdated);
         }
@@ -390,10 +401,13 @@ impl Migration {
         }
         if ids.len() > 1 {
             let nodes = list(holders.iter().map(|it| &it.name));
-            return Err(Error::blocked(format!(
-                "{tag} is not the same image on {nodes}: load one on all nodes, and run `docker service update --force {}`",
-                service.name()
-            )));
+            return Err(Error::blocked(
+                Code::MixedImages,
+                format!(
+                    "{tag} is not the same image on {nodes}: load one on all nodes, and run `docker service update --force {}`",
+                    service.name()
+                ),
+            ));
         }
         let Some(id) = ids.first() else {
             return Ok(None);
@@ -439,9 +453,9 @@ impl Migration {
         };
         let mut remarks = Remarks::default();
         if found(self.netd.image(tag).await)?.is_some_and(|it| !id.ends_with(&it.id)) {
-            remarks.object(&self.options, "images", format!("netd has another {tag}, for {}, and the next deploy would run that: give one of them another tag", user.name()));
+            remarks.add(Code::Images, format!("netd has another {tag}, for {}, and the next deploy would run that: give one of them another tag", user.name()));
         }
-        refuse(remarks.blockers.into_iter().collect()).map(|()| false)
+        self.refuse(remarks).map(|()| false)
     }
 }
 

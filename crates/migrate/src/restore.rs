@@ -9,6 +9,7 @@ use model::spec::Returned;
 use serde_json::Value;
 use tokio::time::timeout;
 
+use crate::code::Code;
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::journal::{Group, Journal};
@@ -117,15 +118,19 @@ async fn ask_swarm(journal: &Journal) -> Result<Option<Swarm>> {
     }
     if is_in_swarm {
         return Err(Error::blocked(
+            Code::Restore,
             "this backup is from a takeover, and its stacks may have returned to the swarm since: restore it on a manager of the swarm, after `docker swarm init --force-new-cluster` if that has lost its quorum",
         ));
     }
     let mut states = journal.roots.iter().map(|it| it.join(MEMBERSHIP));
     if let Some(state) = states.find(|it| !has_answered && it.exists()) {
-        return Err(Error::blocked(format!(
-            "this backup is from a takeover, and its stacks may have returned to the swarm since: start dockerd, or remove {} if the swarm has ended",
-            state.display()
-        )));
+        return Err(Error::blocked(
+            Code::Restore,
+            format!(
+                "this backup is from a takeover, and its stacks may have returned to the swarm since: start dockerd, or remove {} if the swarm has ended",
+                state.display()
+            ),
+        ));
     }
     Ok(None)
 }

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use api::NodeApi as _;
-use api::cluster::Availability;
+use api::cluster::{Availability, Task};
 use serde_json::Value;
 
+use crate::code::Code;
 use crate::engine::Call;
 use crate::error::{Error, Result};
+use crate::finding::Remarks;
 use crate::journal::{Group, Member};
 use crate::objects::{Object, list, text};
-use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec::{self, amounts, reserved, reserves};
 use crate::survey::Survey;
@@ -122,45 +122,6 @@ fn waiters<'a>(survey: &'a Survey, group: &Group) -> Vec<(&'a str, &'a Object)> 
 }
 
 impl Migration {
-    /// Adds an obstacle for each service of a group for which a cluster has no room, or the swarm none in an undo.
-    pub(crate) async fn check_room(
-        &self,
-        side: Side<'_>,
-        survey: &Survey,
-        group: &Group,
-        remarks: &mut Remarks,
-    ) -> Result<()> {
-        if !survey
-            .services
-            .iter()
-            .any(|it| group.has(&it.id) && reserves(it))
-        {
-            return Ok(());
-        }
-        let tasks = self.netd.tasks().await?;
-        let (waiters, swarm) = (waiters(survey, group), Side::Swarm(survey.manager()));
-        if matches!(side, Side::Netd) {
-            let live = tasks.iter().filter(|it| it.desired_state == "running");
-            let others =
-                Vec::from_iter(live.filter_map(|it| Some((&*it.node, survey.own(&it.service)?))));
-            for (name, nodes) in unplaced(side, survey, group, &others) {
-                remarks.object(&self.options, "room", format!("netd has no room for the reservations of {name} on {nodes}: make them active, or give its other services there a constraint"));
-            }
-            if !group.stops_first || waiters.is_empty() {
-                return Ok(());
-            }
-        }
-        let live = survey.containers().filter(|it| it.1.runs());
-        let live = live.filter_map(|(machine, it)| {
-            Some((&*machine.node.name, survey.service(it.service()?)?))
-        });
-        let others = Vec::from_iter(live.chain(waiters));
-        for (name, nodes) in unplaced(swarm, survey, group, &others) {
-            remarks.object(&self.options, "room", format!("the swarm has no room for the reservations of {name} on {nodes} in a return: make them active, or give its other services there a constraint, also those that wait"));
-        }
-        Ok(())
-    }
-
     /// Waits until the tasks of a service that reserves have their nodes, so that the next one cannot take their room.
     pub(crate) async fn await_nodes(
         &self,
@@ -187,5 +148,41 @@ impl Migration {
             Err(Error::Timeout(_)) => Ok(()),
             other => other,
         }
+    }
+}
+
+/// Adds an obstacle for each service of a group for which a cluster has no room, or the swarm none in an undo.
+pub(crate) fn check_room(
+    side: Side<'_>,
+    survey: &Survey,
+    tasks: &[Task],
+    group: &Group,
+    remarks: &mut Remarks,
+) {
+    if !survey
+        .services
+        .iter()
+        .any(|it| group.has(&it.id) && reserves(it))
+    {
+        return;
+    }
+    let (waiters, swarm) = (waiters(survey, group), Side::Swarm(survey.manager()));
+    if matches!(side, Side::Netd) {
+        let live = tasks.iter().filter(|it| it.desired_state == "running");
+        let others =
+            Vec::from_iter(live.filter_map(|it| Some((&*it.node, survey.own(&it.service)?))));
+        for (name, nodes) in unplaced(side, survey, group, &others) {
+            remarks.add(Code::Room, format!("netd has no room for the reservations of {name} on {nodes}: make them active, or give its other services there a constraint"));
+        }
+        if !group.stops_first || waiters.is_empty() {
+            return;
+        }
+    }
+    let live = survey.containers().filter(|it| it.1.runs());
+    let live = live
+        .filter_map(|(machine, it)| Some((&*machine.node.name, survey.service(it.service()?)?)));
+    let others = Vec::from_iter(live.chain(waiters));
+    for (name, nodes) in unplaced(swarm, survey, group, &others) {
+        remarks.add(Code::Room, format!("the swarm has no room for the reservations of {name} on {nodes} in a return: make them active, or give its other services there a constraint, also those that wait"));
     }
 }

@@ -5,13 +5,16 @@ use std::time::Duration;
 
 use api::cluster::Node;
 use api::{Client, HoldRequest, NodeApi as _, StackHold};
+use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::code::Code;
 use crate::engine::Call;
-use crate::error::{Error, Result};
-use crate::step::{Request, Step};
+use crate::error::{Error, Result, refuse};
+use crate::finding::{Ignore, Remarks};
+use crate::step::{Obstructed, Request, Step};
 
 /// The name under which commands keep each other out, as deploys of a stack do.
 const HOLD: &str = "netd-migrate";
@@ -29,8 +32,8 @@ const MAX_SILENCE: Duration = Duration::from_secs(20);
 pub struct Options {
     /// The path of dockerd's socket on each node, in which `{name}` is the node's name.
     pub socket: String,
-    /// The names of obstacles that are accepted.
-    pub ignore: Vec<String>,
+    /// The obstacles that are accepted.
+    pub ignore: Vec<Ignore>,
     /// The services that stop last, in this order.
     pub stop_order: Vec<String>,
     /// The limit of each wait for tasks.
@@ -96,6 +99,20 @@ impl Migration {
         }
     }
 
+    /// Fails if there is an obstacle that `--ignore` does not accept.
+    pub(crate) fn refuse(&self, mut remarks: Remarks) -> Result<()> {
+        remarks.accept(&self.options.ignore);
+        refuse(remarks.blockers.into_iter().collect())
+    }
+
+    /// Whether `--ignore` accepts the findings of a code about an object.
+    pub(crate) fn ignores(&self, code: Code, object: &str) -> bool {
+        self.options
+            .ignore
+            .iter()
+            .any(|word| word.accepts(code, Some(object)))
+    }
+
     /// Whether this command has got as far as the hold.
     pub(crate) fn has_held(&self) -> bool {
         self.hold.borrow().is_some()
@@ -124,9 +141,14 @@ impl Migration {
         }
         let socket = self.socket(node);
         let request = serde_json::to_value(Request { socket, step })?;
-        Ok(serde_json::from_value(
-            self.netd.migration_step(&node.id, &request).await?,
-        )?)
+        let answer = self.netd.migration_step(&node.id, &request).await?;
+        if let Ok(Obstructed::Findings(mut findings)) = Obstructed::deserialize(&answer) {
+            for finding in &mut findings {
+                finding.message = format!("node {}: {}", node.name, finding.message);
+            }
+            return Err(Error::Blocked(findings));
+        }
+        Ok(serde_json::from_value(answer)?)
     }
 
     pub(crate) async fn dockerd<T: DeserializeOwned>(&self, node: &Node, call: Call) -> Result<T> {
@@ -196,7 +218,10 @@ impl Migration {
                 Ok(None)
             }
             Ok(StackHold::Refused(reason)) => Ok(Some(reason)),
-            Ok(StackHold::None) => Err(Error::blocked("all nodes need this release of netd")),
+            Ok(StackHold::None) => Err(Error::blocked(
+                Code::OldRelease,
+                "all nodes need this release of netd",
+            )),
             // Two first commands create the record of the hold at once.
             Err(error) if error.status() == Some(409) => Ok(Some(error.to_string())),
             Err(error) => Err(error),

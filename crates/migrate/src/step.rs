@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::code::Code;
 use crate::engine::Call;
+use crate::finding::{Finding, Ignore};
 use crate::objects::{Container, Object, Volume, service_of_task};
 
 #[derive(Serialize, Deserialize)]
@@ -15,6 +17,12 @@ pub(crate) struct Request {
     /// That of dockerd.
     pub(crate) socket: PathBuf,
     pub(crate) step: Step,
+}
+
+/// The answer to any step that meets an obstacle.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Obstructed {
+    Findings(Vec<Finding>),
 }
 
 /// Each can be repeated.
@@ -102,7 +110,7 @@ pub(crate) enum Step {
     /// Replaces the directory of a guard by a file, so that writes to the old path fail. Returns the new place of its files, if it has any.
     Seal(String),
     /// Has a manager give the ports back if the command ends during its switch. It has the command's options.
-    Watch { socket: String, ignore: Vec<String> },
+    Watch { socket: String, ignore: Vec<Ignore> },
     /// Saves a manager's directory of the swarm; returns the path of the archive.
     SaveSwarm,
     /// Ends dockerd for good, and restarts netd; returns the reason if it stays.
@@ -143,11 +151,11 @@ pub(crate) struct Facts {
     pub(crate) awaited_mounts: BTreeSet<String>,
     /// Whether the node has an address in 2000::/3.
     pub(crate) has_public_ipv6: bool,
-    /// The names of restrictions that hold for its containers alone.
-    pub(crate) restrictions: Vec<String>,
-    /// The names of its other settings that change its containers, and that netd's do not match.
+    /// The restrictions that hold for its containers alone.
+    pub(crate) restrictions: Vec<Code>,
+    /// Its other settings that change its containers, and that netd's do not match.
     #[serde(default)]
-    pub(crate) defaults: Vec<String>,
+    pub(crate) defaults: Vec<Code>,
     /// The node's addresses on dockerd's bridges.
     #[serde(default)]
     pub(crate) bridges: BTreeSet<IpAddr>,

@@ -8,6 +8,7 @@ use api::cluster::Node;
 use futures_util::future::{join_all, try_join_all};
 use serde_json::{Value, json};
 
+use crate::code::Code;
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::objects::{Container, Object, Volume, items, list, text};
@@ -68,9 +69,10 @@ impl Survey {
             .map(|it| it.1)
             .find(|it| it.node.name == name);
         found.ok_or_else(|| {
-            Error::blocked(format!(
-                "node {name} is needed in both clusters, with both daemons running"
-            ))
+            Error::blocked(
+                Code::Absent,
+                format!("node {name} is needed in both clusters, with both daemons running"),
+            )
         })
     }
 
@@ -214,6 +216,7 @@ impl Migration {
         let ask = async |node: Node| {
             let facts = if node.state == "down" {
                 Err(Error::blocked(
+                    Code::Absent,
                     "it is down: start it, or use `netctl node rm`",
                 ))
             } else {
@@ -237,15 +240,13 @@ impl Migration {
             .filter(|it| it.manages_swarm())
             .map(|it| &it.node)
         else {
-            let reasons = machines
-                .iter()
-                .map(|it| format!("{}: {}", it.node.name, without_manager(it)));
-            return Err(Error::Blocked(
-                ["no node of this cluster manages a swarm".to_owned()]
-                    .into_iter()
-                    .chain(reasons)
-                    .collect(),
-            ));
+            let mut lines = vec!["no node of this cluster manages a swarm".to_owned()];
+            lines.extend(
+                machines
+                    .iter()
+                    .map(|machine| format!("{}: {}", machine.node.name, without_manager(machine))),
+            );
+            return Err(Error::blocked(Code::NoSwarm, lines.join("\n")));
         };
         let objects = |path| self.dockerd::<Vec<Object>>(manager, Call::get(path));
         let (nodes, mut services, secrets, configs) = tokio::try_join!(

@@ -12,8 +12,10 @@ use model::steering::Handover;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use crate::code::Code;
 use crate::engine::Call;
 use crate::error::{Error, Result, refuse};
+use crate::finding::{Finding, lines};
 use crate::journal::{Group, Phase};
 use crate::objects::{Container, Object, items, text};
 use crate::session::{Migration, unless_aside};
@@ -118,7 +120,7 @@ impl Migration {
 
     /// Waits until a cluster runs as many healthy tasks as the swarm had before the move.
     pub(crate) async fn await_tasks(&self, side: Side<'_>, group: &Group) -> Result<()> {
-        self.until(async || self.lacking_tasks(side, group).await)
+        self.until(async || Ok(lines(&self.lacking_tasks(side, group).await?)))
             .await
     }
 
@@ -127,7 +129,7 @@ impl Migration {
         &self,
         side: Side<'_>,
         group: &Group,
-    ) -> Result<Vec<String>> {
+    ) -> Result<Vec<Finding>> {
         self.watch_tasks(side, group, tokio::time::sleep(MONITOR).map(Ok))
             .await
     }
@@ -157,7 +159,7 @@ impl Migration {
         side: Side<'_>,
         group: &Group,
         during: impl Future<Output = Result<()>>,
-    ) -> Result<Vec<String>> {
+    ) -> Result<Vec<Finding>> {
         let healthy = async || {
             let mut all: Vec<Value> = self.call(side, Call::get("/tasks")).await?;
             all.retain(is_healthy);
@@ -172,19 +174,27 @@ impl Migration {
         };
         let ended = services.iter().filter(|it| {
             group.services[it.name()].running > 0
-                && !self
-                    .options
-                    .ignore
-                    .contains(&format!("tasks:{}", it.name()))
+                && !self.ignores(Code::Tasks, it.name())
                 && ids(&before, it) != ids(&after, it)
         });
-        let ended = ended.map(|it| format!("tasks of {} have just started or ended", it.name()));
+        let ended = ended.map(|service| {
+            let name = service.name();
+            Finding::about(
+                Code::Tasks,
+                name,
+                format!("tasks of {name} have just started or ended"),
+            )
+        });
         Ok(ended
             .chain(self.lacking_tasks(side, group).await?)
             .collect())
     }
 
-    pub(crate) async fn lacking_tasks(&self, side: Side<'_>, group: &Group) -> Result<Vec<String>> {
+    pub(crate) async fn lacking_tasks(
+        &self,
+        side: Side<'_>,
+        group: &Group,
+    ) -> Result<Vec<Finding>> {
         let (services, tasks) = (
             self.services(side, group).await?,
             self.call::<Vec<Value>>(side, Call::get("/tasks")).await?,
@@ -205,7 +215,12 @@ impl Migration {
             if service.is_none() && matches!(side, Side::Swarm(_)) {
                 let is_left = own.iter().any(|it| it.name() == name);
                 return is_left.then(|| {
-                    format!("only netd has {name} now: keep it by `move`, or remove it there, too")
+                    Finding::new(
+                        Code::Removed,
+                        format!(
+                            "only netd has {name} now: keep it by `move`, or remove it there, too"
+                        ),
+                    )
                 });
             }
             let (id, replicas) = (
@@ -213,7 +228,7 @@ impl Migration {
                 service.and_then(|it| spec::replicas(&it.spec)),
             );
             let wanted = (member.running as u64).min(replicas.unwrap_or(ready));
-            let key = format!("tasks:{name}");
+
             let own = || tasks.iter().filter(|it| it["ServiceID"] == json!(id));
             let running = own().filter(|it| is_healthy(it)).count();
             let failed = own()
@@ -222,8 +237,13 @@ impl Migration {
             let reason = failed
                 .map(|it| format!(" ({})", text(&it["Status"]["Err"])))
                 .unwrap_or_default();
-            ((running as u64) < wanted && !self.options.ignore.contains(&key))
-                .then(|| format!("{name} runs {running} of {wanted} tasks{reason}"))
+            ((running as u64) < wanted && !self.ignores(Code::Tasks, name)).then(|| {
+                Finding::about(
+                    Code::Tasks,
+                    name,
+                    format!("{name} runs {running} of {wanted} tasks{reason}"),
+                )
+            })
         });
         Ok(lack.collect())
     }

@@ -18,9 +18,9 @@ pub(crate) struct Migrate {
         default_value = "/var/run/docker.sock"
     )]
     docker_socket: String,
-    /// Accept the obstacle whose message offers this name; may be repeated; at a terminal, `move` and `back` ask
+    /// Accept the obstacle whose message offers this code or name; may be repeated; at a terminal, `move` and `back` ask
     #[arg(long, global = true, value_name = "NAME,...", value_delimiter = ',')]
-    ignore: Vec<String>,
+    ignore: Vec<migrate::Ignore>,
     /// Services of a group in the order of their stops, clients before their servers; others stop first; may be repeated
     #[arg(long, global = true, value_name = "SERVICE,...", value_delimiter = ',')]
     stop_order: Vec<String>,

@@ -27,7 +27,7 @@ pub(super) async fn execute(
         MigrateVerb::Plan(format) => {
             let plan = migration.plan().await?;
             object(&plan, &format, details, out)?;
-            if !plan.all(|it| &it.blockers).is_empty() {
+            if !plan.blockers().is_empty() {
                 return Err(Failure::ChecksFailed);
             }
         }
@@ -70,19 +70,17 @@ async fn attended(
             let offers = error.offers().filter(|all| {
                 io::stdin().is_terminal()
                     && io::stderr().is_terminal()
-                    && all
-                        .iter()
-                        .all(|it| !ignored.iter().any(|name| name == it.1))
+                    && all.iter().all(|(_, word)| !ignored.contains(word))
             });
             let Some(offers) = offers else {
                 return Err(Failure::from(error));
             };
-            for (reason, name) in offers {
-                warn(&[reason.to_owned()]);
-                if !ask(format!("Accept that (--ignore {name})?")).await {
+            for (finding, word) in offers {
+                warn(std::slice::from_ref(&finding.message));
+                if !ask(format!("Accept that (--ignore {word})?")).await {
                     return Err(Failure::Over("not accepted".to_owned()));
                 }
-                ignored.push(name.to_owned());
+                ignored.push(word);
             }
         }
     };
@@ -203,7 +201,7 @@ fn heading(group: &GroupPlan) -> String {
 }
 
 fn next(plan: &Plan) -> String {
-    match (&*plan.next, plan.all(|it| &it.blockers).len()) {
+    match (&*plan.next, plan.blockers().len()) {
         ("", _) => "The swarm has ended.".to_owned(),
         (next, 0) => format!("Next: {next}"),
         (next, _) => {

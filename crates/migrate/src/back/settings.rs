@@ -2,19 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use api::NodeApi as _;
-use api::cluster::{Availability, Container, NetworkSpec, Publish, ServiceSpec};
+use api::cluster::{Availability, Container, NetworkSpec, Publish, Service, ServiceSpec};
 use model::Algorithm;
 use model::spec::policy::FROM;
 use serde_json::{Value, json};
 
+use super::readings::NetdState;
+use crate::code::Code;
 use crate::data::binds;
-use crate::engine::Call;
-use crate::error::Result;
+use crate::finding::Remarks;
 use crate::journal::{Group, Member};
 use crate::objects::{Object, items, list, text};
-use crate::plan::Remarks;
-use crate::session::Migration;
 use crate::spec;
 use crate::survey::{Survey, attachments};
 
@@ -22,145 +20,134 @@ use crate::survey::{Survey, attachments};
 const IN_DOCKER: &str = "DnsOptions DnsSearch DnsServers Entrypoint GatewayHosts Groups Hosts Image Init LogDriver \
     LogOptions Login Mounts NoNewPrivileges OomScore OpenStdin ReadOnly Seccomp SwapBytes Swappiness Sysctls Tty Ulimits Unfiltered";
 
-impl Migration {
-    pub(super) async fn check_settings(&self, group: &Group, remarks: &mut Remarks) -> Result<()> {
-        let all = self.netd.services().await?;
-        let has_moved = |name: &str| {
-            group
-                .services
-                .get(name)
-                .is_some_and(|it| it.fingerprint.is_some())
-        };
-        for it in all.iter().filter(|it| has_moved(&it.name)) {
-            let (name, own) = (&it.name, list(own_settings(&it.spec)));
-            if !own.is_empty() {
-                remarks.object(&self.options, name, format!("{name} has changed in netd, and the swarm has no setting for its {own}: undo the change"));
-            }
-        }
-        Ok(())
-    }
-
-    /// No API shows a login, so any update may have renewed it.
-    pub(super) fn check_logins(&self, survey: &Survey, group: &Group, remarks: &mut Remarks) {
-        for (name, _) in group.services.iter().filter(|it| it.1.has_login) {
-            let previous = survey.own(name).map(|it| &it.previous_spec);
-            if previous.is_some_and(|it| it.is_object() && !spec::is_moving(it)) {
-                remarks.object(&self.options, "logins", format!("{name} has been updated in netd, and the swarm has its registry login from before the move: if that has changed, use `--with-registry-auth` at its next deploy there"));
-            }
+pub(super) fn check_settings(all: &[Service], group: &Group, remarks: &mut Remarks) {
+    let has_moved = |name: &str| {
+        group
+            .services
+            .get(name)
+            .is_some_and(|it| it.fingerprint.is_some())
+    };
+    for it in all.iter().filter(|it| has_moved(&it.name)) {
+        let (name, own) = (&it.name, list(own_settings(&it.spec)));
+        if !own.is_empty() {
+            remarks.add_about(Code::Changed, name, format!("{name} has changed in netd, and the swarm has no setting for its {own}: undo the change"));
         }
     }
+}
 
-    /// The swarm has to keep a service off the nodes that netd keeps it off.
-    pub(super) fn check_nodes(
-        &self,
-        survey: &Survey,
-        service: &Object,
-        member: &Member,
-        remarks: &mut Remarks,
-    ) {
-        let name = service.name();
-        for (theirs, machine) in survey.members() {
-            let (node, own) = (&machine.node.name, &machine.node.spec);
-            for key in spec::placing_labels(&service.spec).filter(|it| {
-                own.labels.get(*it).map(String::as_str) != theirs.spec["Labels"][it].as_str()
-            }) {
-                remarks.object(&self.options, "labels", format!("{name} is placed by the label {key}, which differs on {node} in the swarm: see `docker node update`"));
-            }
-            if own.availability != Availability::Active
-                && theirs.spec["Availability"] == "active"
-                && spec::allows(&service.spec, theirs)
-                && (member.may_run_on(node) || member.is_loose || spec::is_global(&service.spec))
-            {
-                remarks.object(&self.options, "drains", format!("{node} takes no tasks only in netd, and the swarm could start {name} there: give it the same availability in both"));
-            }
+/// No API shows a login, so any update may have renewed it.
+pub(super) fn check_logins(survey: &Survey, group: &Group, remarks: &mut Remarks) {
+    for (name, _) in group.services.iter().filter(|it| it.1.has_login) {
+        let previous = survey.own(name).map(|it| &it.previous_spec);
+        if previous.is_some_and(|it| it.is_object() && !spec::is_moving(it)) {
+            remarks.add(Code::Logins, format!("{name} has been updated in netd, and the swarm has its registry login from before the move: if that has changed, use `--with-registry-auth` at its next deploy there"));
         }
     }
+}
 
-    /// The swarm cannot follow a task to a node that it lacks.
-    pub(super) async fn check_outsiders(
-        &self,
-        survey: &Survey,
-        group: &Group,
-        remarks: &mut Remarks,
-    ) -> Result<()> {
-        let tasks = self.netd.tasks().await?;
-        let running = tasks
-            .iter()
-            .filter(|it| it.state == "running" && group.services.contains_key(&it.service));
-        for task in running.filter(|task| survey.outsiders().any(|it| it.name == task.node)) {
-            let is_bound = |it: &Object| {
-                spec::is_global(&it.spec)
-                    || survey.is_on_host(it)
-                    || binds(&it.spec).next().is_some()
-                    || spec::host_ports(&it.spec).next().is_some()
-            };
-            if survey
-                .service(&group.services[&task.service].id)
-                .is_some_and(is_bound)
-            {
-                remarks.object(&self.options, "outsiders", format!("{} would leave {}, with its files and ports there: let that node join the swarm", task.service, task.node));
-            }
+/// The swarm has to keep a service off the nodes that netd keeps it off.
+pub(super) fn check_nodes(
+    survey: &Survey,
+    service: &Object,
+    member: &Member,
+    remarks: &mut Remarks,
+) {
+    let name = service.name();
+    for (theirs, machine) in survey.members() {
+        let (node, own) = (&machine.node.name, &machine.node.spec);
+        for key in spec::placing_labels(&service.spec).filter(|it| {
+            own.labels.get(*it).map(String::as_str) != theirs.spec["Labels"][it].as_str()
+        }) {
+            remarks.add(Code::Labels, format!("{name} is placed by the label {key}, which differs on {node} in the swarm: see `docker node update`"));
         }
-        Ok(())
-    }
-
-    /// `listed` are netd's networks. The swarm stores their lists as options, and enforces none.
-    pub(super) async fn check_networks(
-        &self,
-        survey: &Survey,
-        group: &Group,
-        listed: &[Value],
-        remarks: &mut Remarks,
-    ) -> Result<()> {
-        let encrypts_all = self.encrypts_all().await?;
-        let networks: Vec<Value> = self
-            .dockerd(survey.manager(), Call::get("/networks"))
-            .await?;
-        let is_used = |network: &&Value| {
-            let mut services = group.services.keys().filter_map(|it| survey.own(it));
-            services.any(|it| {
-                let mut ports = items(&it.endpoint["Ports"]).iter();
-                attachments(&it.spec)
-                    .iter()
-                    .any(|it| it["Target"] == network["Id"])
-                    || network["Ingress"] == true && ports.any(|it| it["PublishMode"] != "host")
-            })
-        };
-        for network in listed
-            .iter()
-            .filter(|it| it["Driver"] == "overlay")
-            .filter(is_used)
+        if own.availability != Availability::Active
+            && theirs.spec["Availability"] == "active"
+            && spec::allows(&service.spec, theirs)
+            && (member.may_run_on(node) || member.is_loose || spec::is_global(&service.spec))
         {
-            let (name, options) = (text(&network["Name"]), &network["Options"]);
-            let is_twin = |it: &&Value| {
-                it["Name"] == name || it["Ingress"] == true && network["Ingress"] == true
-            };
-            let theirs = networks.iter().find(is_twin).unwrap_or(&Value::Null);
-            let lost = [
-                (FROM, !options[FROM].is_null()),
-                (
-                    "enable_icc",
-                    NetworkSpec::boolean(text(&options[NetworkSpec::ICC])) == Some(false),
-                ),
-                (
-                    "encrypted",
-                    (encrypts_all || !options["encrypted"].is_null())
-                        && theirs["Options"]["encrypted"].is_null(),
-                ),
-                (
-                    "internal",
-                    network["Internal"] == true && theirs["Internal"] != true,
-                ),
-            ];
-            for (option, _) in lost.into_iter().filter(|it| it.1) {
-                remarks.object(
-                    &self.options,
-                    name,
-                    format!("network {name} has the restriction {option} only in netd"),
-                );
-            }
+            remarks.add(Code::Drains, format!("{node} takes no tasks only in netd, and the swarm could start {name} there: give it the same availability in both"));
         }
-        Ok(())
+    }
+}
+
+/// The swarm cannot follow a task to a node that it lacks.
+pub(super) fn check_outsiders(
+    survey: &Survey,
+    netd: &NetdState,
+    group: &Group,
+    remarks: &mut Remarks,
+) {
+    let running = netd
+        .tasks
+        .iter()
+        .filter(|it| it.state == "running" && group.services.contains_key(&it.service));
+    for task in running.filter(|task| survey.outsiders().any(|it| it.name == task.node)) {
+        let is_bound = |it: &Object| {
+            spec::is_global(&it.spec)
+                || survey.is_on_host(it)
+                || binds(&it.spec).next().is_some()
+                || spec::host_ports(&it.spec).next().is_some()
+        };
+        if survey
+            .service(&group.services[&task.service].id)
+            .is_some_and(is_bound)
+        {
+            remarks.add(Code::Outsiders, format!("{} would leave {}, with its files and ports there: let that node join the swarm", task.service, task.node));
+        }
+    }
+}
+
+/// `networks` are those of the swarm. It stores netd's lists as options, and enforces none.
+pub(super) fn check_networks(
+    survey: &Survey,
+    netd: &NetdState,
+    group: &Group,
+    networks: &[Value],
+    remarks: &mut Remarks,
+) {
+    let is_used = |network: &&Value| {
+        let mut services = group.services.keys().filter_map(|it| survey.own(it));
+        services.any(|it| {
+            let mut ports = items(&it.endpoint["Ports"]).iter();
+            attachments(&it.spec)
+                .iter()
+                .any(|it| it["Target"] == network["Id"])
+                || network["Ingress"] == true && ports.any(|it| it["PublishMode"] != "host")
+        })
+    };
+    for network in netd
+        .networks
+        .iter()
+        .filter(|it| it["Driver"] == "overlay")
+        .filter(is_used)
+    {
+        let (name, options) = (text(&network["Name"]), &network["Options"]);
+        let is_twin =
+            |it: &&Value| it["Name"] == name || it["Ingress"] == true && network["Ingress"] == true;
+        let theirs = networks.iter().find(is_twin).unwrap_or(&Value::Null);
+        let lost = [
+            (FROM, !options[FROM].is_null()),
+            (
+                "enable_icc",
+                NetworkSpec::boolean(text(&options[NetworkSpec::ICC])) == Some(false),
+            ),
+            (
+                "encrypted",
+                (netd.encrypts_all || !options["encrypted"].is_null())
+                    && theirs["Options"]["encrypted"].is_null(),
+            ),
+            (
+                "internal",
+                network["Internal"] == true && theirs["Internal"] != true,
+            ),
+        ];
+        for (option, _) in lost.into_iter().filter(|it| it.1) {
+            remarks.add_about(
+                Code::NetworkRestriction,
+                name,
+                format!("network {name} has the restriction {option} only in netd"),
+            );
+        }
     }
 }
 

@@ -9,8 +9,10 @@ use model::steering::Handover;
 
 use super::placements::local_volumes;
 use super::volumes::{check_data_nodes, check_silent_writers, present_volumes};
+use crate::code::Code;
 use crate::data::other_copies;
 use crate::error::{Error, Result, found, refuse};
+use crate::finding::{Finding, lines};
 use crate::holders::user_of;
 use crate::journal::{Group, Journal, Member, Phase, VolumeCopy};
 use crate::objects::{Object, list, service_of_task};
@@ -360,7 +362,7 @@ impl Migration {
         }
         self.resume_specs(survey, group).await?;
         self.await_tasks(swarm, group).await?;
-        self.until(async || self.unsteady_tasks(swarm, group).await)
+        self.until(async || Ok(lines(&self.unsteady_tasks(swarm, group).await?)))
             .await?;
         // A rollback must not park it again. Any sooner, this would leave a pending task of dockerd 20.10 pending for good.
         for service in self.services(swarm, group).await? {
@@ -415,7 +417,12 @@ fn check_losses(group: &Group, survey: &Survey) -> Result<()> {
     });
     refuse(
         removed
-            .map(|(name, _)| format!("only netd has {name} now: remove it there, too"))
+            .map(|(name, _)| {
+                Finding::new(
+                    Code::Removed,
+                    format!("only netd has {name} now: remove it there, too"),
+                )
+            })
             .collect(),
     )?;
     let foreign = survey.own.iter().filter(|it| {
@@ -426,9 +433,12 @@ fn check_losses(group: &Group, survey: &Survey) -> Result<()> {
     refuse(
         foreign
             .map(|it| {
-                format!(
-                    "netd's {} has been deployed since the move began: remove it there",
-                    it.name()
+                Finding::new(
+                    Code::ForeignService,
+                    format!(
+                        "netd's {} has been deployed since the move began: remove it there",
+                        it.name()
+                    ),
                 )
             })
             .collect(),

@@ -3,15 +3,17 @@
 use std::collections::BTreeSet;
 
 use api::NodeApi as _;
+use api::cluster::Task;
 
+use super::readings::DataReadings;
+use crate::code::Code;
 use crate::data::{bound_paths, has_volumes_by_slot, has_writable_bind, locate, names};
 use crate::error::{Error, Result};
+use crate::finding::Remarks;
 use crate::journal::{Group, Member, Phase, VolumeCopy};
 use crate::objects::{Object, list};
-use crate::plan::Remarks;
 use crate::session::Migration;
 use crate::spec;
-use crate::step::Step;
 use crate::survey::Survey;
 use crate::switch::LIVE;
 
@@ -19,176 +21,7 @@ impl Migration {
     /// Records where the volumes are now: netd may have moved or added some.
     pub(super) async fn find_volumes(&self, survey: &Survey, group: &mut Group) -> Result<()> {
         let (all, tasks) = (self.netd.cluster_volumes().await?, self.netd.tasks().await?);
-        let names_of_group = BTreeSet::from_iter(group.services.keys().cloned());
-        let is_own = |user: &String| {
-            tasks
-                .iter()
-                .any(|it| names_of_group.contains(&it.service) && user.contains(&it.id))
-        };
-        let is_down = group.may_be_down();
-        for (name, member) in &mut group.services {
-            let Some(service) = survey.service(&member.id) else {
-                continue;
-            };
-            let is_meant = |volume: &&api::Volume| {
-                member.volumes.iter().any(|it| it.name == volume.name)
-                    || spec::named_volumes(&service.spec).any(|it| names(service, it, &volume.name))
-            };
-            let mut copies = Vec::from_iter(all.iter().filter(is_meant));
-            note_tasks((name, member), group.phase, (service, survey), &tasks);
-            check_silent_writers((name, member), survey)?;
-            check_copies(
-                &copies,
-                (!group.has_taken).then_some(&*member),
-                survey,
-                is_own,
-            )?;
-            if group.phase == Phase::Moved
-                && let Some(lost) = member
-                    .volumes
-                    .iter()
-                    .find(|it| copies.iter().all(|copy| copy.name != it.name))
-            {
-                return Err(Error::blocked(format!(
-                    "netd has no volume {}, and {name} would start without its data: restore or create it",
-                    lost.name
-                )));
-            }
-            if group.phase == Phase::Switching
-                && copies.is_empty()
-                && survey.absences().is_empty()
-                && !spec::is_parked(&service.spec)
-            {
-                rename_like(member, locate(service, survey).member.volumes);
-            }
-            let is_global = spec::is_global(&service.spec);
-            // Until the end of a move, netd may take another service's copy for the data.
-            let follows_owner = |name: &str| {
-                let is_there = |it: &VolumeCopy| {
-                    it.name == name
-                        && all
-                            .iter()
-                            .any(|own| own.name == name && own.node.as_ref() == Some(&it.node))
-                };
-                group.phase == Phase::Moved
-                    || group.has_taken && !member.volumes.iter().any(is_there)
-            };
-            copies.retain(|it| {
-                is_global || may_have_used((name, member), it, &tasks, follows_owner(&it.name))
-            });
-            relocate(member, &copies, is_global);
-            if group.phase == Phase::Moved {
-                note_files(member, &copies);
-            }
-            let nodes = BTreeSet::from_iter(member.volumes.iter().map(|it| &it.node));
-            check_data_nodes(member, is_down, survey)?;
-            if nodes.len() > 1 && has_volumes_by_slot(&service.spec) {
-                return Err(Error::blocked(format!(
-                    "the swarm cannot place the slots of {name} with their volumes on {}: bring all to one node with `netctl volume move`",
-                    list(nodes)
-                )));
-            }
-            group.stops_first |= !nodes.is_empty();
-        }
-        Ok(())
-    }
-
-    /// The unnamed volumes of replicas do not return.
-    pub(super) async fn check_replicas(&self, group: &Group, remarks: &mut Remarks) -> Result<()> {
-        let (all, tasks) = (self.netd.cluster_volumes().await?, self.netd.tasks().await?);
-        let left = all.iter().filter(|volume| {
-            volume.labels.contains_key(api::Volume::ANONYMOUS)
-                && volume.size_bytes != Some(0)
-                && group.volumes().iter().all(|it| it.name != volume.name)
-        });
-        for volume in left {
-            let mut own = tasks
-                .iter()
-                .filter(|it| group.services.contains_key(&it.service));
-            if let Some(task) =
-                own.find(|task| volume.used_by.iter().any(|it| it.contains(&task.id)))
-            {
-                remarks.object(
-                    &self.options,
-                    "replicas",
-                    format!(
-                        "{} has files in the unnamed volume {}, which stays in netd",
-                        task.name, volume.name
-                    ),
-                );
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) async fn check_disks(
-        &self,
-        survey: &Survey,
-        group: &Group,
-        remarks: &mut Remarks,
-    ) -> Result<()> {
-        let mut copied = self.netd.cluster_volumes().await?;
-        copied.retain(|own| {
-            own.options.is_empty() && group.volumes().iter().any(|it| it.name == own.name)
-        });
-        for (_, machine) in survey.members() {
-            let node = &machine.node;
-            let here = copied
-                .iter()
-                .filter(|it| it.node.as_ref() == Some(&node.name));
-            let step = Step::Shortage(here.map(|it| it.name.clone()).collect());
-            if let Some(needs) = self.on::<Option<String>>(node, step).await? {
-                remarks.object(&self.options, "disk", format!("{}: dockerd's directory lacks room for copies of {needs}, and {} would be down until it has", node.name, group.name()));
-            }
-        }
-        Ok(())
-    }
-
-    /// Backups of the group's volumes: netd's own, and whatever binds their directories.
-    pub(super) async fn check_readers(
-        &self,
-        survey: &Survey,
-        group: &Group,
-        remarks: &mut Remarks,
-    ) -> Result<()> {
-        let mut volumes = self.netd.cluster_volumes().await?;
-        volumes.retain(|own| group.volumes().iter().any(|it| it.name == own.name));
-        let spellings = self.spellings(survey).await;
-        let others = survey.own.iter().chain(&survey.services);
-        for (name, path) in bound_paths(
-            survey,
-            others.filter(|it| !group.services.contains_key(it.name())),
-        ) {
-            if volumes
-                .iter()
-                .any(|it| spellings.reaches(&path, it.mountpoint.as_ref()))
-            {
-                remarks.object(
-                    &self.options,
-                    name,
-                    format!(
-                        "{name} binds {path}, and would no longer find the volumes of {} there",
-                        group.name()
-                    ),
-                );
-            }
-        }
-        self.check_scripts(survey, group, remarks).await?;
-        let backups = self.netd.backup_status().await?;
-        let covered = backups.items.iter().filter(|item| {
-            backups.spec.is_some()
-                && !["disabled", "excluded"].contains(&&*item.state)
-                && volumes.iter().any(|it| it.name == item.name)
-        });
-        let covered = list(covered.map(|it| &it.name));
-        if !covered.is_empty() {
-            remarks.object(
-                &self.options,
-                "backups",
-                format!("netd's backups of {covered} would end: arrange others"),
-            );
-        }
-        Ok(())
+        follow_volumes(survey, group, &all, &tasks)
     }
 
     /// An unnamed volume without files needs no name, which later replicas would share.
@@ -240,6 +73,169 @@ impl Migration {
     }
 }
 
+/// Gives a group the places of `all` of netd's volumes, or fails if they cannot return.
+pub(super) fn follow_volumes(
+    survey: &Survey,
+    group: &mut Group,
+    all: &[api::Volume],
+    tasks: &[Task],
+) -> Result<()> {
+    let names_of_group = BTreeSet::from_iter(group.services.keys().cloned());
+    let is_own = |user: &String| {
+        tasks
+            .iter()
+            .any(|it| names_of_group.contains(&it.service) && user.contains(&it.id))
+    };
+    let is_down = group.may_be_down();
+    for (name, member) in &mut group.services {
+        let Some(service) = survey.service(&member.id) else {
+            continue;
+        };
+        let is_meant = |volume: &&api::Volume| {
+            member.volumes.iter().any(|it| it.name == volume.name)
+                || spec::named_volumes(&service.spec).any(|it| names(service, it, &volume.name))
+        };
+        let mut copies = Vec::from_iter(all.iter().filter(is_meant));
+        note_tasks((name, member), group.phase, (service, survey), tasks);
+        check_silent_writers((name, member), survey)?;
+        check_copies(
+            &copies,
+            (!group.has_taken).then_some(&*member),
+            survey,
+            is_own,
+        )?;
+        if group.phase == Phase::Moved
+            && let Some(lost) = member
+                .volumes
+                .iter()
+                .find(|it| copies.iter().all(|copy| copy.name != it.name))
+        {
+            return Err(Error::blocked(
+                Code::LostVolume,
+                format!(
+                    "netd has no volume {}, and {name} would start without its data: restore or create it",
+                    lost.name
+                ),
+            ));
+        }
+        if group.phase == Phase::Switching
+            && copies.is_empty()
+            && survey.absences().is_empty()
+            && !spec::is_parked(&service.spec)
+        {
+            rename_like(member, locate(service, survey).member.volumes);
+        }
+        let is_global = spec::is_global(&service.spec);
+        // Until the end of a move, netd may take another service's copy for the data.
+        let follows_owner = |name: &str| {
+            let is_there = |it: &VolumeCopy| {
+                it.name == name
+                    && all
+                        .iter()
+                        .any(|own| own.name == name && own.node.as_ref() == Some(&it.node))
+            };
+            group.phase == Phase::Moved || group.has_taken && !member.volumes.iter().any(is_there)
+        };
+        copies.retain(|it| {
+            is_global || may_have_used((name, member), it, tasks, follows_owner(&it.name))
+        });
+        relocate(member, &copies, is_global);
+        if group.phase == Phase::Moved {
+            note_files(member, &copies);
+        }
+        let nodes = BTreeSet::from_iter(member.volumes.iter().map(|it| &it.node));
+        check_data_nodes(member, is_down, survey)?;
+        if nodes.len() > 1 && has_volumes_by_slot(&service.spec) {
+            return Err(Error::blocked(
+                Code::SlotPlaces,
+                format!(
+                    "the swarm cannot place the slots of {name} with their volumes on {}: bring all to one node with `netctl volume move`",
+                    list(nodes)
+                ),
+            ));
+        }
+        group.stops_first |= !nodes.is_empty();
+    }
+    Ok(())
+}
+
+/// The unnamed volumes of replicas do not return.
+pub(super) fn check_replicas(
+    all: &[api::Volume],
+    tasks: &[Task],
+    group: &Group,
+    remarks: &mut Remarks,
+) {
+    let left = all.iter().filter(|volume| {
+        volume.labels.contains_key(api::Volume::ANONYMOUS)
+            && volume.size_bytes != Some(0)
+            && group.volumes().iter().all(|it| it.name != volume.name)
+    });
+    for volume in left {
+        let mut own = tasks
+            .iter()
+            .filter(|it| group.services.contains_key(&it.service));
+        if let Some(task) = own.find(|task| volume.used_by.iter().any(|it| it.contains(&task.id))) {
+            remarks.add(
+                Code::Replicas,
+                format!(
+                    "{} has files in the unnamed volume {}, which stays in netd",
+                    task.name, volume.name
+                ),
+            );
+        }
+    }
+}
+
+pub(super) fn check_disks(data: &DataReadings, group: &Group, remarks: &mut Remarks) {
+    for (node, needs) in &data.shortages {
+        remarks.add(Code::Disk, format!("{node}: dockerd's directory lacks room for copies of {needs}, and {} would be down until it has", group.name()));
+    }
+}
+
+/// Backups of the group's volumes: netd's own, and whatever binds their directories.
+pub(super) fn check_readers(
+    survey: &Survey,
+    data: &DataReadings,
+    group: &Group,
+    remarks: &mut Remarks,
+) {
+    let mut volumes = Vec::from_iter(&data.volumes);
+    volumes.retain(|own| group.volumes().iter().any(|it| it.name == own.name));
+    let (spellings, backups) = (&data.spellings, &data.backups);
+    let others = survey.own.iter().chain(&survey.services);
+    for (name, path) in bound_paths(
+        survey,
+        others.filter(|it| !group.services.contains_key(it.name())),
+    ) {
+        if volumes
+            .iter()
+            .any(|it| spellings.reaches(&path, it.mountpoint.as_ref()))
+        {
+            remarks.add_about(
+                Code::Reader,
+                name,
+                format!(
+                    "{name} binds {path}, and would no longer find the volumes of {} there",
+                    group.name()
+                ),
+            );
+        }
+    }
+    let covered = backups.items.iter().filter(|item| {
+        backups.spec.is_some()
+            && !["disabled", "excluded"].contains(&&*item.state)
+            && volumes.iter().any(|it| it.name == item.name)
+    });
+    let covered = list(covered.map(|it| &it.name));
+    if !covered.is_empty() {
+        remarks.add(
+            Code::Backups,
+            format!("netd's backups of {covered} would end: arrange others"),
+        );
+    }
+}
+
 /// The nodes and names of a group's volumes that dockerd has, or that are among netd's `own`. A pruned one is not.
 pub(super) fn present_volumes(
     survey: &Survey,
@@ -276,7 +272,7 @@ fn note_tasks(
     (name, member): (&String, &mut Member),
     phase: Phase,
     (service, survey): (&Object, &Survey),
-    tasks: &[api::cluster::Task],
+    tasks: &[Task],
 ) {
     let live = tasks
         .iter()
@@ -330,9 +326,12 @@ pub(super) fn check_silent_writers((name, member): (&str, &Member), survey: &Sur
     let has_bind = service.is_some_and(|it| has_writable_bind(&it.spec));
     let writes = !member.volumes.is_empty() || has_hidden_node && has_bind;
     if let Some(node) = member.started_on.iter().find(is_silent).filter(|_| writes) {
-        return Err(Error::blocked(format!(
-            "{name} may still write on {node}, which does not answer: start its netd, or turn it off and use `netctl node rm`"
-        )));
+        return Err(Error::blocked(
+            Code::SilentWriter,
+            format!(
+                "{name} may still write on {node}, which does not answer: start its netd, or turn it off and use `netctl node rm`"
+            ),
+        ));
     }
     Ok(())
 }
@@ -354,7 +353,7 @@ fn places(survey: &Survey, service: &Object, mut nodes: BTreeSet<String>) -> BTr
 fn may_have_used(
     (name, member): (&str, &Member),
     copy: &api::Volume,
-    tasks: &[api::cluster::Task],
+    tasks: &[Task],
     follows_owner: bool,
 ) -> bool {
     let node = copy.node.as_deref().unwrap_or_default();
@@ -438,10 +437,13 @@ fn check_copies(
                 .min()
                 == Some(true)
         {
-            return Err(Error::blocked(format!(
-                "volume {} has not left dockerd, and netd has other files under its name: remove those",
-                volume.name
-            )));
+            return Err(Error::blocked(
+                Code::OtherVolume,
+                format!(
+                    "volume {} has not left dockerd, and netd has other files under its name: remove those",
+                    volume.name
+                ),
+            ));
         }
         let node = volume.node.as_deref().unwrap_or_default();
         let theirs = survey
@@ -449,26 +451,35 @@ fn check_copies(
             .ok()
             .and_then(|it| it.volume(&volume.name));
         if theirs.is_some_and(|it| !it.is_guard() && it.options != volume.options) {
-            return Err(Error::blocked(format!(
-                "dockerd's volume {} on {node} has other options than netd's, and so other files: save those, then remove it there, with the containers netd-migrate.* that have it",
-                volume.name
-            )));
+            return Err(Error::blocked(
+                Code::OtherVolume,
+                format!(
+                    "dockerd's volume {} on {node} has other options than netd's, and so other files: save those, then remove it there, with the containers netd-migrate.* that have it",
+                    volume.name
+                ),
+            ));
         }
         if let Some(user) = volume.used_by.iter().find(|it| !is_own(it)) {
-            return Err(Error::blocked(format!(
-                "container {user} of netd has volume {}: remove it, or its service",
-                volume.name
-            )));
+            return Err(Error::blocked(
+                Code::UsedVolume,
+                format!(
+                    "container {user} of netd has volume {}: remove it, or its service",
+                    volume.name
+                ),
+            ));
         }
         if volume
             .ownership
             .as_ref()
             .is_some_and(|it| it.moving.is_some() || it.is_awaited)
         {
-            return Err(Error::blocked(format!(
-                "volume {} is being moved or restored: wait for the end",
-                volume.name
-            )));
+            return Err(Error::blocked(
+                Code::BusyVolume,
+                format!(
+                    "volume {} is being moved or restored: wait for the end",
+                    volume.name
+                ),
+            ));
         }
     }
     Ok(())

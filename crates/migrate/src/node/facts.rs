@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::{Daemons, blocking, containers, files, firewall, routing, settings};
+use crate::code::Code;
 use crate::engine::Call;
 use crate::error::{Error, Result};
 use crate::objects::{Volume, items, text};
@@ -19,15 +20,15 @@ use crate::step::{Facts, Holdings};
 
 /// Each survey waits for all nodes, some of them while a service is down.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// The settings that change each container, and that `/info` does not show.
-const DEFAULTS: [&str; 7] = [
-    "cgroup-parent",
-    "default-shm-size",
-    "default-ulimits",
-    "dns",
-    "dns-opts",
-    "dns-search",
-    "init",
+/// The settings that change each container, and that `/info` does not show. Each code is their key in `daemon.json`.
+const DEFAULTS: [Code; 7] = [
+    Code::CgroupParent,
+    Code::DefaultShmSize,
+    Code::DefaultUlimits,
+    Code::Dns,
+    Code::DnsOpts,
+    Code::DnsSearch,
+    Code::Init,
 ];
 
 /// `None` if nothing listens at the socket, or netd does.
@@ -172,7 +173,7 @@ fn bridge_addresses(network: &Value) -> impl Iterator<Item = IpAddr> {
 }
 
 /// `gateway` is the bridge by which the swarm's tasks reach the outside.
-fn restrictions(info: &Value, settings: &Value, gateway: &Value) -> Vec<String> {
+fn restrictions(info: &Value, settings: &Value, gateway: &Value) -> Vec<Code> {
     let masquerades = text(&gateway["Options"]["com.docker.network.bridge.enable_ip_masquerade"]);
     let has = |option: &str| {
         items(&info["SecurityOptions"])
@@ -180,37 +181,32 @@ fn restrictions(info: &Value, settings: &Value, gateway: &Value) -> Vec<String> 
             .any(|it| text(it).contains(option))
     };
     let all = [
-        ("userns-remap", has("name=userns") || has("name=rootless")),
-        ("selinux-enabled", has("name=selinux")),
         (
-            "no-new-privileges",
+            Code::UsernsRemap,
+            has("name=userns") || has("name=rootless"),
+        ),
+        (Code::SelinuxEnabled, has("name=selinux")),
+        (
+            Code::NoNewPrivileges,
             has("name=no-new-privileges") || settings["no-new-privileges"] == true,
         ),
-        ("seccomp-profile", has("profile=/")),
+        (Code::SeccompProfile, has("profile=/")),
         (
-            "outbound",
+            Code::Outbound,
             gateway["Internal"] == true || NetworkSpec::boolean(masquerades) == Some(false),
         ),
-        ("icc", settings["icc"] == false),
-        ("ip", settings["ip"].is_string()),
+        (Code::Icc, settings["icc"] == false),
+        (Code::Ip, settings["ip"].is_string()),
         (
-            "authorization-plugins",
+            Code::AuthorizationPlugins,
             !items(&info["Plugins"]["Authorization"]).is_empty(),
         ),
     ];
-    all.into_iter()
-        .filter(|it| it.1)
-        .map(|it| it.0.to_owned())
-        .collect()
+    all.into_iter().filter(|it| it.1).map(|it| it.0).collect()
 }
 
 /// `log_driver` and `runtime` are netd's.
-fn defaults(
-    info: &Value,
-    settings: &Value,
-    log_driver: &str,
-    runtime: Option<&Path>,
-) -> Vec<String> {
+fn defaults(info: &Value, settings: &Value, log_driver: &str, runtime: Option<&Path>) -> Vec<Code> {
     let [their_driver, their_runtime] =
         ["LoggingDriver", "DefaultRuntime"].map(|it| text(&info[it]));
     // Those in files stay with `service logs`.
@@ -218,18 +214,18 @@ fn defaults(
     let has_other_runtime = !["runc", "crun", "io.containerd.runc.v2"].contains(&their_runtime)
         && runtime.is_none_or(|it| !it.to_string_lossy().contains(their_runtime));
     let empty = [json!(null), json!(false), json!(""), json!([]), json!({})];
-    let stated = DEFAULTS.map(|it| (it, !empty.contains(&settings[it])));
+    let stated = DEFAULTS.map(|code| (code, !empty.contains(&settings[code.name()])));
     let shown = [
-        ("log-driver", has_other_logs),
+        (Code::LogDriver, has_other_logs),
         // They name the server of such a driver, and netd does not show its own.
         (
-            "log-opts",
+            Code::LogOpts,
             !["json-file", "local"].contains(&their_driver) && !settings["log-opts"].is_null(),
         ),
-        ("default-runtime", has_other_runtime),
+        (Code::DefaultRuntime, has_other_runtime),
     ];
     let all = stated.into_iter().chain(shown);
-    all.filter(|it| it.1).map(|it| it.0.to_owned()).collect()
+    all.filter(|it| it.1).map(|it| it.0).collect()
 }
 
 #[cfg(test)]
@@ -238,14 +234,14 @@ mod tests {
 
     #[test]
     fn a_gateway_without_outbound_access_is_a_restriction() {
-        let of = |gateway| restrictions(&Value::Null, &Value::Null, &gateway).concat();
+        let of = |gateway| restrictions(&Value::Null, &Value::Null, &gateway);
         let masquerade =
             |it| json!({"Options": {"com.docker.network.bridge.enable_ip_masquerade": it}});
         assert_eq!(
             [json!({"Internal": true}), masquerade("false")].map(of),
-            ["outbound"; 2]
+            [[Code::Outbound]; 2]
         );
-        assert_eq!([Value::Null, masquerade("true")].map(of), [""; 2]);
+        assert_eq!([Value::Null, masquerade("true")].map(of), [[]; 2]);
     }
 
     #[test]
@@ -258,13 +254,12 @@ mod tests {
                 "journald",
                 Some(Path::new("/usr/bin/runsc")),
             )
-            .join(" ")
         };
-        assert_eq!(of("local", "runc", json!({"dns": [], "init": false})), "");
-        assert_eq!(of("journald", "runsc", Value::Null), "");
+        assert_eq!(of("local", "runc", json!({"dns": [], "init": false})), []);
+        assert_eq!(of("journald", "runsc", Value::Null), []);
         assert_eq!(
             of("gelf", "nvidia", json!({"dns": ["192.0.2.1"], "mtu": 1400})),
-            "dns log-driver default-runtime"
+            [Code::Dns, Code::LogDriver, Code::DefaultRuntime]
         );
     }
 }

@@ -4,10 +4,11 @@ use api::Client;
 use tracing::{info, warn};
 
 use crate::error::{Error, Result};
+use crate::finding::Ignore;
 use crate::session::{Migration, Options};
 
 /// The futures of a command are not `Send`, so they get a runtime of their own.
-pub(super) fn start(netd: Client, socket: String, ignore: Vec<String>) -> Result<()> {
+pub(super) fn start(netd: Client, socket: String, ignore: Vec<Ignore>) -> Result<()> {
     let options = Options {
         socket,
         ignore,
@@ -18,7 +19,7 @@ pub(super) fn start(netd: Client, socket: String, ignore: Vec<String>) -> Result
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let watched = match builder.enable_all().build() {
             Ok(runtime) => runtime.block_on(Box::pin(migration.watch())),
-            Err(error) => Err(Error::blocked(error.to_string())),
+            Err(error) => Err(Error::Watcher(error)),
         };
         if let Err(error) = watched {
             warn!(%error, "the ports of an interrupted `netctl migrate` may stay switched");
@@ -26,7 +27,5 @@ pub(super) fn start(netd: Client, socket: String, ignore: Vec<String>) -> Result
     };
     let thread = std::thread::Builder::new().name("migrate".to_owned());
     let started = thread.spawn(watching);
-    started
-        .map(drop)
-        .map_err(|it| Error::blocked(it.to_string()))
+    started.map(drop).map_err(Error::Watcher)
 }

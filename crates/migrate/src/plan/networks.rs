@@ -5,6 +5,8 @@ use ipnetwork::IpNetwork;
 use model::spec::STACK_LABEL;
 use serde_json::Value;
 
+use crate::code::Code;
+use crate::finding::Finding;
 use crate::objects::{items, text};
 use crate::survey::{Survey, attachments};
 
@@ -19,20 +21,18 @@ fn overlaps(network: &Value, other: IpNetwork) -> bool {
 }
 
 /// The obstacles to a copy of a network of the swarm, beside netd's `own`.
-pub(super) fn conflicts(network: &Value, own: &[Value]) -> Vec<String> {
+pub(super) fn conflicts(network: &Value, own: &[Value]) -> Vec<Finding> {
     let kept = model::kept_ranges().filter(|it| overlaps(network, *it));
     let name = text(&network["Name"]);
     kept.map(|it| {
-        format!(
-            "network {name} overlaps {it}, which netd keeps: give it another subnet in the swarm"
-        )
+        Finding::new(Code::NetworkConflict, format!("network {name} overlaps {it}, which netd keeps: give it another subnet in the swarm"))
     })
     .chain(own.iter().filter_map(|it| network_conflict(network, it)))
     .collect()
 }
 
 /// An obstacle if netd's `own` network has the name or the addresses of one of the swarm, and cannot stand for it.
-pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<String> {
+pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<Finding> {
     let name = text(&own["Name"]);
     if network["Name"] != name {
         let is_in_the_way =
@@ -43,15 +43,24 @@ pub(crate) fn network_conflict(network: &Value, own: &Value) -> Option<String> {
             "remove it there".to_owned()
         };
         let theirs = text(&network["Name"]);
-        return is_in_the_way
-            .then(|| format!("netd's network {name} has addresses of {theirs}: {remedy}"));
+        return is_in_the_way.then(|| {
+            Finding::new(
+                Code::NetworkConflict,
+                format!("netd's network {name} has addresses of {theirs}: {remedy}"),
+            )
+        });
     }
     let is_same = subnets(network).iter().all(|it| subnets(own).contains(it))
         && ["Driver", "Internal", "Attachable"]
             .iter()
             .all(|it| own[it] == network[it])
         && (network["Options"]["encrypted"].is_null() || !own["Options"]["encrypted"].is_null());
-    (!is_same).then(|| format!("netd has a network {name} with other settings: remove it there"))
+    (!is_same).then(|| {
+        Finding::new(
+            Code::NetworkConflict,
+            format!("netd has a network {name} with other settings: remove it there"),
+        )
+    })
 }
 
 /// Whether a refused deploy has left netd's `own` network: no service has it, and only its addresses differ from the swarm's.

@@ -12,17 +12,17 @@ use std::collections::BTreeSet;
 use api::cluster::NetworkSpec;
 use serde_json::{Value, json};
 
-pub(super) use self::addresses::{is_in_mesh, lost_trust};
+pub(super) use self::addresses::lost_trust;
 pub(super) use self::contents::replaced_configs;
 pub(crate) use self::contents::stated_texts;
-use super::Remarks;
+use super::readings::Readings;
+use crate::code::Code;
 use crate::data::{binds, bound_paths, has_volumes_by_slot, host_paths, locate, names};
+use crate::finding::Remarks;
 use crate::journal::Member;
 use crate::objects::{MountPoint, Object, items, list, text};
-use crate::session::Options;
 use crate::spec;
-use crate::spellings::Spellings;
-use crate::step::{Listener, Sender};
+use crate::step::Sender;
 use crate::survey::{Machine, Survey};
 
 pub(super) fn data(member: &Member, survey: &Survey) -> Vec<String> {
@@ -44,20 +44,10 @@ pub(super) fn data(member: &Member, survey: &Survey) -> Vec<String> {
         .collect()
 }
 
-/// The facts that the checks of all services need beside the survey.
-pub(super) struct Surroundings {
-    /// Those of netd, as are the networks.
-    pub(super) volumes: Vec<api::Volume>,
-    pub(super) networks: Vec<Value>,
-    pub(super) listeners: Vec<Listener>,
-    pub(super) spellings: Spellings,
-}
-
 pub(super) fn examine(
     service: &Object,
     survey: &Survey,
-    around: &Surroundings,
-    options: &Options,
+    around: &Readings,
     stops_first: bool,
 ) -> Remarks {
     let found = locate(service, survey);
@@ -65,7 +55,6 @@ pub(super) fn examine(
         service,
         survey,
         around,
-        options,
         member: found.member,
         remarks: Remarks {
             notes: found.notes,
@@ -73,10 +62,10 @@ pub(super) fn examine(
         },
     };
     for path in found.left {
-        check.remarks.object(options, "replicas", format!("its replicas have files in unnamed volumes at {path}, which end with their tasks: save those that you need"));
+        check.remarks.add(Code::Replicas, format!("its replicas have files in unnamed volumes at {path}, which end with their tasks: save those that you need"));
     }
     for reason in found.unused {
-        check.remarks.object(options, "unused", reason);
+        check.remarks.add(Code::Unused, reason);
     }
     check.tasks();
     check.rollback();
@@ -87,6 +76,7 @@ pub(super) fn examine(
     check.failover();
     check.addresses();
     check.volumes(&around.volumes);
+    check.binds_of_dockerd();
     check.identifiers();
     check.writers();
     check.ports();
@@ -100,17 +90,12 @@ pub(super) fn examine(
 struct Check<'a> {
     service: &'a Object,
     survey: &'a Survey,
-    around: &'a Surroundings,
-    options: &'a Options,
+    around: &'a Readings,
     member: Member,
     remarks: Remarks,
 }
 
 impl Check<'_> {
-    fn block(&mut self, reason: impl Into<String>) {
-        self.remarks.blockers.insert(reason.into());
-    }
-
     fn note(&mut self, difference: impl Into<String>) {
         self.remarks.notes.insert(difference.into());
     }
@@ -118,36 +103,40 @@ impl Check<'_> {
     fn tasks(&mut self) {
         let (service, running) = (self.service, self.member.running as u64);
         if spec::is_parked(&service.spec) {
-            self.block(super::NO_JOURNAL);
+            self.remarks.add(Code::Parked, super::NO_JOURNAL);
         } else if ["updating", "rollback_started"].contains(&text(&service.update_status["State"]))
             && running > 0
         {
-            self.block("it is being updated: wait for the end");
+            self.remarks
+                .add(Code::Updating, "it is being updated: wait for the end");
         } else if text(&service.update_status["State"]).ends_with("paused") && running > 0 {
-            self.remarks.object(self.options, service.name(), "its update is paused, and netd would start all tasks with the new spec: roll it back".to_owned());
+            self.remarks.add_about(Code::PausedUpdate, service.name(), "its update is paused, and netd would start all tasks with the new spec: roll it back");
         } else if spec::is_job(&service.spec) && self.survey.tasks(&service.id).next().is_some() {
-            self.block("the job runs: wait for its end");
+            self.remarks
+                .add(Code::RunningJob, "the job runs: wait for its end");
         } else if spec::is_job(&service.spec) {
             self.note("the job does not run again by itself: it gets the label netd.schedule=manual, for `netctl service run`; `docker stack rm` in the swarm would remove it there, and keep it from returning");
         } else if self.has_finished_global_task() {
-            self.remarks.object(
-                self.options,
+            self.remarks.add_about(
+                Code::Finished,
                 service.name(),
-                "netd would run its finished tasks again: remove it".to_owned(),
+                "netd would run its finished tasks again: remove it",
             );
         } else if let Some(wanted) = self.member.replicas.filter(|it| *it > running) {
             let reason = format!(
                 "{running} of its {wanted} tasks are healthy, and netd would start all, finished ones too: wait, or scale it to {running}"
             );
-            self.remarks.object(self.options, service.name(), reason);
+            self.remarks
+                .add_about(Code::Unhealthy, service.name(), reason);
         } else if running > 0
             && service.spec["TaskTemplate"]["RestartPolicy"]["Condition"] == "none"
         {
             let reason = "its tasks run only once, and netd would stop them and start them anew: wait for their end".to_owned();
-            self.remarks.object(self.options, "reruns", reason);
+            self.remarks.add(Code::Reruns, reason);
         } else if spec::is_global(&service.spec) && self.survey.unhealthy.contains(&service.id) {
             let reason = "not all of its tasks are healthy: wait".to_owned();
-            self.remarks.object(self.options, service.name(), reason);
+            self.remarks
+                .add_about(Code::Unhealthy, service.name(), reason);
         }
         for used in items(&spec::container(&service.spec)["Secrets"]) {
             if self
@@ -156,10 +145,13 @@ impl Check<'_> {
                 .iter()
                 .any(|it| used["SecretID"] == it.id && it.spec["Driver"].is_object())
             {
-                self.block(format!(
-                    "secret {} comes from a plugin, and netd has none",
-                    text(&used["SecretName"])
-                ));
+                self.remarks.add(
+                    Code::Driver,
+                    format!(
+                        "secret {} comes from a plugin, and netd has none",
+                        text(&used["SecretName"])
+                    ),
+                );
             }
         }
         let mut ports = items(&service.endpoint["Ports"]).iter();
@@ -169,7 +161,7 @@ impl Check<'_> {
         let is_connected =
             |it: &Sender, port: &Value| it.is_local && port["PublishedPort"] == it.peer.port();
         for reason in self.survey.lost_senders(service, is_connected) {
-            self.remarks.object(self.options, "senders", reason);
+            self.remarks.add(Code::Senders, reason);
         }
         if spec::has_socket(&service.spec) {
             self.note("by Docker's socket it sees only the cluster that runs it; if it updates or deploys services, stop it first; a move of only some stacks needs --ignore sockets");
@@ -200,7 +192,7 @@ impl Check<'_> {
         for (node, machine) in survey.members() {
             let name = &machine.node.name;
             if has("node.role") && node.spec["Role"] != json!(machine.node.role) {
-                self.remarks.object(self.options, "roles", format!("it is placed by role, and {name} has another in netd: see `netctl node promote`"));
+                self.remarks.add(Code::Roles, format!("it is placed by role, and {name} has another in netd: see `netctl node promote`"));
             }
             for (label, value) in node.description["Engine"]["Labels"]
                 .as_object()
@@ -210,7 +202,7 @@ impl Check<'_> {
                 if has(&format!("engine.labels.{label}"))
                     && json!(machine.node.engine_labels.get(label)) != *value
                 {
-                    self.block(format!("it is placed by the engine label {label}: add that to the setting `label` of {name}"));
+                    self.remarks.add(Code::NodeSettings, format!("it is placed by the engine label {label}: add that to the setting `label` of {name}"));
                 }
             }
         }
@@ -226,10 +218,13 @@ impl Check<'_> {
                     .iter()
                     .all(|it| it.split('=').next() != Some(kind))
                 {
-                    self.block(format!(
-                        "it reserves {kind}: add that to the setting `generic_resources` of {}",
-                        node.name
-                    ));
+                    self.remarks.add(
+                        Code::NodeSettings,
+                        format!(
+                            "it reserves {kind}: add that to the setting `generic_resources` of {}",
+                            node.name
+                        ),
+                    );
                 }
             }
         }
@@ -256,12 +251,12 @@ impl Check<'_> {
                 .iter()
                 .filter(|it| json!(labels.get(**it)) != theirs.spec["Labels"][it])
             {
-                self.remarks.object(self.options, "labels", format!("it is placed by the label {key}, which differs on {name} in netd: see `netctl node update`"));
+                self.remarks.add(Code::Labels, format!("it is placed by the label {key}, which differs on {name} in netd: see `netctl node update`"));
             }
             let availability = text(&theirs.spec["Availability"]);
             let has_task = survey.tasks(&service.id).any(|it| it.0.node.name == *name);
             if availability == "pause" && has_task {
-                self.remarks.object(self.options, name, format!("{name} is paused in the swarm, which could not start it again after a failed move: make it active"));
+                self.remarks.add_about(Code::InactiveNode, name, format!("{name} is paused in the swarm, which could not start it again after a failed move: make it active"));
             }
             // `prepare` copies a drain while netd has no services.
             if (availability == "pause" && !has_task
@@ -270,15 +265,15 @@ impl Check<'_> {
                 && (self.member.may_run_on(name) || spec::is_global(&service.spec))
                 && spec::allows(&service.spec, theirs)
             {
-                self.remarks.object(self.options, "drains", format!("{name} takes no tasks only in the swarm, and would get its tasks: run `netctl node update --availability {availability} {name}`"));
+                self.remarks.add(Code::Drains, format!("{name} takes no tasks only in the swarm, and would get its tasks: run `netctl node update --availability {availability} {name}`"));
             }
             let is_bound = spec::is_global(&service.spec)
                 || spec::constraints(&service.spec).next().is_some()
                 || !self.member.nodes.is_empty()
                 || !self.member.volumes.is_empty();
             if is_bound && json!(machine.node.spec.availability) != "active" && has_task {
-                self.remarks.object(
-                    self.options,
+                self.remarks.add_about(
+                    Code::InactiveNode,
                     name,
                     format!("it runs on {name}, which takes no tasks of netd: make it active"),
                 );
@@ -300,15 +295,18 @@ impl Check<'_> {
             if spec::returned_mounts(&service.spec).any(|it| it["Source"] == copy.source) {
                 self.note(format!("volume {} becomes the unnamed one at {name} again: take it out of the Compose file, or first deploy that to the swarm", copy.source));
             } else if copy.unnamed_at.is_some() && copy.had_files {
-                self.remarks.object(self.options, "unnamed", format!("its unnamed volume {name} moves, and gets a name; after a failed move or `back`, later replicas share it, and a deploy to the swarm starts with an empty one unless its file states that name"));
+                self.remarks.add(Code::Unnamed, format!("its unnamed volume {name} moves, and gets a name; after a failed move or `back`, later replicas share it, and a deploy to the swarm starts with an empty one unless its file states that name"));
             }
             if volume.is_blocked() {
-                self.block(format!(
-                    "an earlier move has blocked volume {name} on {node}: remove the link {}",
-                    volume.mountpoint.display()
-                ));
+                self.remarks.add(
+                    Code::BlockedVolume,
+                    format!(
+                        "an earlier move has blocked volume {name} on {node}: remove the link {}",
+                        volume.mountpoint.display()
+                    ),
+                );
             } else if let Some(target) = &volume.link {
-                self.remarks.object(self.options, "links", format!("volume {name} is a link to {} on {node}, and its files would leave that directory for good", target.display()));
+                self.remarks.add(Code::Links, format!("volume {name} is a link to {} on {node}, and its files would leave that directory for good", target.display()));
             }
             if volume.options.get("type").is_some_and(|it| it == "tmpfs") {
                 self.note(format!("volume {name} is in memory, and starts empty"));
@@ -318,37 +316,44 @@ impl Check<'_> {
             let stated =
                 mount.and_then(|it| it["VolumeOptions"]["DriverConfig"]["Options"].as_object());
             if stated.is_some_and(|it| !it.is_empty() && json!(it) != json!(volume.options)) {
-                self.remarks.object(self.options, "options", format!("volume {name} on {node} lacks the options that its mount states, and netd would follow those: take them out"));
+                self.remarks.add(Code::Options, format!("volume {name} on {node} lacks the options that its mount states, and netd would follow those: take them out"));
             }
             if volume.is_mount_point {
-                self.block(format!("volume {name} is a mount point on {node}, and cannot leave: mount it elsewhere, and use a bind"));
+                self.remarks.add(Code::MountPoint, format!("volume {name} is a mount point on {node}, and cannot leave: mount it elsewhere, and use a bind"));
             }
             if volume.driver != "local" {
-                self.block(format!(
-                    "volume {name} has the driver {}, and netd has no plugins",
-                    volume.driver
-                ));
+                self.remarks.add(
+                    Code::Driver,
+                    format!(
+                        "volume {name} has the driver {}, and netd has no plugins",
+                        volume.driver
+                    ),
+                );
             }
             if taken.iter().any(|it| it.name == copy.name) {
-                self.block(format!(
-                    "netd has a volume {name} already: see `netctl volume ls`"
-                ));
+                self.remarks.add(
+                    Code::OtherVolume,
+                    format!("netd has a volume {name} already: see `netctl volume ls`"),
+                );
             }
             if let Some(bytes) = volume.copy_bytes {
                 let reason = format!(
                     "volume {name} ({} MiB) would be copied while the stack is down: on {node}, put netd's state_dir on its file system",
                     bytes >> 20
                 );
-                self.remarks.object(self.options, "copy", reason);
+                self.remarks.add(Code::Copy, reason);
             }
         }
         for volume in taken.iter().filter(|it| {
             spec::named_volumes(&service.spec).any(|mount| names(service, mount, &it.name))
         }) {
-            self.block(format!(
-                "netd has a volume {} already: see `netctl volume ls`",
-                volume.name
-            ));
+            self.remarks.add(
+                Code::OtherVolume,
+                format!(
+                    "netd has a volume {} already: see `netctl volume ls`",
+                    volume.name
+                ),
+            );
         }
         let is_unresolved = |mount: &Value| {
             let mut found = self.member.volumes.iter();
@@ -357,12 +362,17 @@ impl Check<'_> {
                     .any(|it| spec::is_global(&service.spec) || names(service, mount, &it.name))
         };
         if self.member.running == 0 && spec::named_volumes(&service.spec).any(is_unresolved) {
-            self.remarks.object(self.options, service.name(), "without a task it is not clear which volumes its templates name, and none would move".to_owned());
+            self.remarks.add_about(Code::Templates, service.name(), "without a task it is not clear which volumes its templates name, and none would move");
         }
         let nodes = BTreeSet::from_iter(self.member.volumes.iter().map(|it| &it.node)).len();
         if has_volumes_by_slot(&service.spec) && nodes > 1 {
-            self.remarks.object(self.options, "slots", "the swarm cannot place a slot with its volume: a failed move can only be repeated, and `back` needs all volumes on one node".to_owned());
+            self.remarks.add(Code::Slots, "the swarm cannot place a slot with its volume: a failed move can only be repeated, and `back` needs all volumes on one node");
         }
+    }
+
+    /// Its own binds of dockerd's directory, which the moved volumes leave.
+    fn binds_of_dockerd(&mut self) {
+        let (survey, service) = (self.survey, self.service);
         let is_dockers = |path: &str| {
             let mut roots = survey
                 .members()
@@ -378,8 +388,8 @@ impl Check<'_> {
             .iter()
             .filter(|it| is_dockers(it))
         {
-            self.remarks.object(
-                self.options,
+            self.remarks.add_about(
+                Code::Reader,
                 service.name(),
                 format!("it binds {path}, where it would find other files than now"),
             );
@@ -400,7 +410,7 @@ impl Check<'_> {
             .filter(|it| it["ReadOnly"] != true);
         let written = list(written.map(|it| text(&it["Source"])));
         if !written.is_empty() && spec::is_job(&service.spec) {
-            self.remarks.object(self.options, "writers", format!("a deploy to the swarm after the move would start a second writer of {written}: first stop all that deploys there"));
+            self.remarks.add(Code::Writers, format!("a deploy to the swarm after the move would start a second writer of {written}: first stop all that deploys there"));
         } else if !written.is_empty() {
             self.note(format!("a new or renamed service of the swarm could still write {written}: stop all that deploys there"));
         }
@@ -415,7 +425,7 @@ impl Check<'_> {
             .min()
             == Some(true);
         if is_internal && ports.peek().is_some() && ports.all(|it| it["PublishMode"] == "host") {
-            self.remarks.object(self.options, service.name(), "its ports are closed by its internal networks, and would be open in netd: remove them".to_owned());
+            self.remarks.add_about(Code::ClosedPorts, service.name(), "its ports are closed by its internal networks, and would be open in netd: remove them");
         }
         for port in spec::host_ports(&service.spec) {
             let is_rival = |(theirs, machine): &(&Object, &Machine)| {
@@ -432,15 +442,15 @@ impl Check<'_> {
             };
             let nodes = list(survey.members().filter(is_rival).map(|it| &it.1.node.name));
             if !nodes.is_empty() {
-                self.remarks.object(self.options, service.name(), format!("another server has its port {} on {nodes}, and a task of netd would take that: give it a constraint", port.0));
+                self.remarks.add_about(Code::TakenPort, service.name(), format!("another server has its port {} on {nodes}, and a task of netd would take that: give it a constraint", port.0));
             }
             if let Some(other) = survey
                 .own
                 .iter()
                 .find(|it| spec::host_ports(&it.spec).any(|it| it == port))
             {
-                self.remarks.object(
-                    self.options,
+                self.remarks.add_about(
+                    Code::TakenPort,
                     other.name(),
                     format!(
                         "{} of netd has its port {} too: keep them on different nodes",
@@ -464,7 +474,7 @@ impl Check<'_> {
                 "its image has lost the name {name} on {}, so after a failed move the swarm would start another or none: run `docker tag {} {name}` there, or `docker service update --force`",
                 machine.node.name, task.image_id
             );
-            self.remarks.object(self.options, "images", reason);
+            self.remarks.add(Code::Images, reason);
         }
         let is_namesake = |other: &&Object| {
             spec::container(&other.spec)["Image"] == name
@@ -478,10 +488,10 @@ impl Check<'_> {
                 "{} runs another image as {name}, and a deploy to netd would give both the same: give one of them another tag",
                 other.name()
             );
-            self.remarks.object(self.options, "images", reason);
+            self.remarks.add(Code::Images, reason);
         }
         if ids.len() > 1 && !name.contains('@') {
-            self.block(format!("its tasks run different images as {name}: load one on all nodes, and run `docker service update --force`"));
+            self.remarks.add(Code::MixedImages, format!("its tasks run different images as {name}: load one on all nodes, and run `docker service update --force`"));
         }
     }
 
@@ -500,8 +510,8 @@ impl Check<'_> {
                 .iter()
                 .any(|it| self.around.spellings.reaches(&path, &it.mountpoint))
             {
-                self.remarks.object(
-                    self.options,
+                self.remarks.add_about(
+                    Code::Reader,
                     reader,
                     format!("{reader} binds {path}, and would no longer find its volumes there"),
                 );
@@ -515,17 +525,20 @@ impl Check<'_> {
             .networks_of(service)
             .filter(|it| it["Driver"] != "overlay" && it["Name"] != "host")
         {
-            self.block(format!(
-                "network {} has the driver {}: netd's services use overlay or host",
-                text(&network["Name"]),
-                text(&network["Driver"])
-            ));
+            self.remarks.add(
+                Code::Driver,
+                format!(
+                    "network {} has the driver {}: netd's services use overlay or host",
+                    text(&network["Name"]),
+                    text(&network["Driver"])
+                ),
+            );
         }
         for network in survey
             .networks_of(service)
             .filter(|it| !["", "true", "1"].contains(&text(&it["Options"][NetworkSpec::ICC])))
         {
-            self.remarks.object(self.options, "icc", format!("the swarm ignores enable_icc of network {}, and a deploy with it would keep its members apart in netd: take it out of the Compose file; the copy lacks it", text(&network["Name"])));
+            self.remarks.add(Code::Icc, format!("the swarm ignores enable_icc of network {}, and a deploy with it would keep its members apart in netd: take it out of the Compose file; the copy lacks it", text(&network["Name"])));
         }
         for (machine, other) in survey
             .containers()
@@ -539,14 +552,14 @@ impl Check<'_> {
                     .any(|it| it.node != *node && it.source == mount.name)
             };
             if let Some(copy) = other.volumes().find(is_named) {
-                self.remarks.object(self.options, name, format!("container {name} on {node} has another volume {}, on which a deploy to the swarm could start: stop it", copy.name));
+                self.remarks.add_about(Code::VolumeRival, name, format!("container {name} on {node} has another volume {}, on which a deploy to the swarm could start: stop it", copy.name));
             }
             let mut networks = survey.networks_of(service).map(|it| text(&it["Name"]));
             if let Some(shared) = networks
                 .find(|it| *it != "host" && other.network_settings["Networks"][it].is_object())
             {
-                self.remarks.object(
-                    self.options,
+                self.remarks.add_about(
+                    Code::Neighbour,
                     name,
                     format!(
                         "container {name} on {node} would lose it on network {shared}: stop that"

@@ -1,72 +1,43 @@
 //! The obstacles that only the nodes of a service's tasks can see.
 
-use ipnetwork::IpNetwork;
+use serde_json::Value;
 
-use super::Remarks;
-use super::services::{is_in_mesh, lost_trust};
-use crate::data::needed_paths;
-use crate::error::Result;
+use super::readings::TaskReadings;
+use super::services::lost_trust;
+use crate::code::Code;
+use crate::finding::Remarks;
 use crate::objects::{Object, items, list, text};
-use crate::session::Migration;
-use crate::step::Step;
 use crate::survey::{Machine, Survey};
 
-impl Migration {
-    pub(super) async fn examine_tasks(
-        &self,
-        survey: &Survey,
-        service: &Object,
-        remarks: &mut Remarks,
-    ) -> Result<()> {
-        for (machine, task) in survey.tasks(&service.id) {
-            remarks
-                .blockers
-                .extend(self.missing_paths(service, machine).await?);
-            for port in items(&task.ports)
-                .iter()
-                .filter(|it| !["", "0.0.0.0", "::"].contains(&text(&it["IP"])))
-            {
-                remarks.object(&self.options, "binding", format!("its port {} answers only on {}, and would on all addresses in netd: give it the label netd.ports.from", port["PublicPort"], text(&port["IP"])));
-            }
-            if is_in_mesh(service) && !task.mounts.is_empty() {
-                let step = Step::Prefixes(task.clone().into());
-                let files: Vec<(String, Vec<IpNetwork>)> = self.on(&machine.node, step).await?;
-                if let Some(reason) = files.iter().find_map(|it| lost_trust(survey, &it.1, &it.0)) {
-                    remarks.object(&self.options, "clients", reason);
-                }
-            }
-            if task.mounts.len() > 1 {
-                let step = Step::CoveredMounts(task.clone().into());
-                for point in self.on::<Vec<String>>(&machine.node, step).await? {
-                    remarks.object(&self.options, "covered", format!("by a link in its image, another mount covers the one at {point}, and netd may show other files there: save the files, and mount one volume at that path"));
-                }
-            }
-            if items(&task.ports).iter().any(|it| it["IP"] == "::") {
-                let step = Step::ProxiedPorts(task.clone().into());
-                for port in self.on::<Vec<u64>>(&machine.node, step).await? {
-                    remarks.object(&self.options, "ipv6", format!("its server has only IPv4, so port {port} would refuse IPv6 clients in netd: let it listen on `::`"));
-                }
-            }
+pub(super) fn examine(
+    survey: &Survey,
+    service: &Object,
+    readings: &[TaskReadings],
+    remarks: &mut Remarks,
+) {
+    for ((machine, task), seen) in survey.tasks(&service.id).zip(readings) {
+        if let Some(reason) = lack_of_paths(&seen.missing_paths, machine) {
+            remarks.add(Code::MissingPath, reason);
         }
-        Ok(())
+        let is_bound = |port: &&Value| !["", "0.0.0.0", "::"].contains(&text(&port["IP"]));
+        for port in items(&task.ports).iter().filter(is_bound) {
+            remarks.add(Code::Binding, format!("its port {} answers only on {}, and would on all addresses in netd: give it the label netd.ports.from", port["PublicPort"], text(&port["IP"])));
+        }
+        let mut files = seen.prefixes.iter();
+        if let Some(reason) = files.find_map(|(file, stated)| lost_trust(survey, stated, file)) {
+            remarks.add(Code::Clients, reason);
+        }
+        for point in &seen.covered_mounts {
+            remarks.add(Code::Covered, format!("by a link in its image, another mount covers the one at {point}, and netd may show other files there: save the files, and mount one volume at that path"));
+        }
+        for port in &seen.proxied_ports {
+            remarks.add(Code::Ipv6, format!("its server has only IPv4, so port {port} would refuse IPv6 clients in netd: let it listen on `::`"));
+        }
     }
+}
 
-    /// An obstacle if neither cluster could start another task of a service on a node.
-    pub(crate) async fn missing_paths(
-        &self,
-        service: &Object,
-        machine: &Machine,
-    ) -> Result<Option<String>> {
-        let mut paths = needed_paths(&service.spec, machine);
-        if !paths.is_empty() {
-            paths = self.on(&machine.node, Step::Missing(paths)).await?;
-        }
-        Ok((!paths.is_empty()).then(|| {
-            format!(
-                "a new task needs {}, which {} lacks",
-                list(paths),
-                machine.node.name
-            )
-        }))
-    }
+/// A sentence about the `missing` paths of a node, if there is any.
+pub(crate) fn lack_of_paths(missing: &[String], machine: &Machine) -> Option<String> {
+    let node = &machine.node.name;
+    (!missing.is_empty()).then(|| format!("a new task needs {}, which {node} lacks", list(missing)))
 }

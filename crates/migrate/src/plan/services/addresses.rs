@@ -7,7 +7,8 @@ use ipnetwork::IpNetwork;
 use model::spec::ServiceSpec;
 
 use super::{Check, stated_texts};
-use crate::objects::{Object, items, list, text};
+use crate::code::Code;
+use crate::objects::{items, list, text};
 use crate::plan::subnets;
 use crate::prefixes::prefixes;
 use crate::spec;
@@ -38,9 +39,8 @@ impl Check<'_> {
             let vips = items(&other.endpoint["VirtualIPs"]).iter();
             let mut vips = vips.filter_map(|it| text(&it["Addr"]).parse::<IpNetwork>().ok());
             if let Some(vip) = vips.find(|it| hosts.contains(&it.ip())) {
-                self.remarks.object(
-                    self.options,
-                    "vips",
+                self.remarks.add(
+                    Code::Vips,
                     format!(
                         "it names {}, the VIP of {}, which gets another in netd: use the name",
                         vip.ip(),
@@ -55,13 +55,13 @@ impl Check<'_> {
     /// The swarm's mesh serves only IPv4, and hides the addresses of clients.
     fn mesh(&mut self, texts: &str) {
         let (service, survey) = (self.service, self.survey);
-        if !is_in_mesh(service) {
+        if !service.is_in_mesh() {
             return;
         }
         let labels = [&service.spec, spec::container(&service.spec)].map(|it| &it["Labels"]);
         let stated = prefixes(&format!("{texts}\n{}\n{}", labels[0], labels[1]));
         if let Some(reason) = lost_trust(survey, &stated, "it") {
-            self.remarks.object(self.options, "clients", reason);
+            self.remarks.add(Code::Clients, reason);
         }
         let public = survey.members().filter(|it| it.1.facts.has_public_ipv6);
         let public = list(public.map(|it| &it.1.node.name));
@@ -70,7 +70,7 @@ impl Check<'_> {
                 .iter()
                 .all(|it| it[ServiceSpec::PORTS_FROM].is_null())
         {
-            self.remarks.object(self.options, "exposed", format!("its ports would also answer on the public IPv6 addresses of {public}: to keep them closed, give it the label netd.ports.from=0.0.0.0/0"));
+            self.remarks.add(Code::Exposed, format!("its ports would also answer on the public IPv6 addresses of {public}: to keep them closed, give it the label netd.ports.from=0.0.0.0/0"));
         }
     }
 
@@ -80,7 +80,7 @@ impl Check<'_> {
         if hosts.any(|it| text(it).starts_with("host-gateway "))
             || bridges.any(|it| peers.contains(it))
         {
-            self.remarks.object(self.options, "gateway", "in netd host-gateway is the node's own address, and the addresses of dockerd's bridges end with it: let the host's servers listen on the node's".to_owned());
+            self.remarks.add(Code::Gateway, "in netd host-gateway is the node's own address, and the addresses of dockerd's bridges end with it: let the host's servers listen on the node's");
         }
     }
 
@@ -98,13 +98,13 @@ impl Check<'_> {
                 .is_ok_and(|port| published.iter().any(|it| **it == port))
         }) && let Some(host) = hosts.iter().find(|it| survey.is_node(**it))
         {
-            self.remarks.object(self.options, "sources", format!("it names the node {host}, whose servers may refuse it at its new address in 172.30.0.0/16: admit that range there"));
+            self.remarks.add(Code::Sources, format!("it names the node {host}, whose servers may refuse it at its new address in 172.30.0.0/16: admit that range there"));
         }
         let peers =
             Listener::of(&self.around.listeners, self.service.name()).flat_map(|it| &it.peers);
         for peer in peers.filter(|it| survey.is_node(it.ip())) {
             if published.iter().all(|it| **it != peer.port()) {
-                self.remarks.object(self.options, "sources", format!("it uses {peer}, a server of a node, which may refuse it at its new address in 172.30.0.0/16: admit that range there"));
+                self.remarks.add(Code::Sources, format!("it uses {peer}, a server of a node, which may refuse it at its new address in 172.30.0.0/16: admit that range there"));
             }
         }
     }
@@ -131,15 +131,10 @@ impl Check<'_> {
         for (subnet, hider) in networks.chain(pools) {
             if let Some(peer) = peers.iter().find(|it| subnet.contains(**it)) {
                 let reason = format!("it uses {peer}, which is hidden by netd's {hider}");
-                self.remarks.object(self.options, "subnets", reason);
+                self.remarks.add(Code::Subnets, reason);
             }
         }
     }
-}
-
-pub(in crate::plan) fn is_in_mesh(service: &Object) -> bool {
-    let mut ports = items(&service.endpoint["Ports"]).iter();
-    ports.any(|it| it["PublishMode"] != "host")
 }
 
 /// An obstacle if a `source` has `stated` a prefix that covers the ingress network.

@@ -1,6 +1,8 @@
 //! The contents of a service's configs and variables.
 
 use super::templates::{config_texts, used};
+use crate::code::Code;
+use crate::finding::Finding;
 use crate::objects::{Object, items, text};
 use crate::spec;
 use crate::survey::Survey;
@@ -21,7 +23,7 @@ pub(in crate::plan) fn replaced_configs(
     service: &Object,
     survey: &Survey,
     own: &[Object],
-) -> Vec<String> {
+) -> Vec<Finding> {
     let is_replaced = |theirs: &&Object| {
         own.iter().any(|it| {
             it.name() == theirs.name()
@@ -32,9 +34,12 @@ pub(in crate::plan) fn replaced_configs(
     let replaced = used(service, "Config", &survey.configs).filter(is_replaced);
     replaced
         .map(|it| {
-            format!(
-                "config {} has other data in netd: remove the outdated one",
-                it.name()
+            Finding::new(
+                Code::OtherData,
+                format!(
+                    "config {} has other data in netd: remove the outdated one",
+                    it.name()
+                ),
             )
         })
         .collect()

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Check;
+use crate::code::Code;
 use crate::data::{has_volumes_by_slot, has_writable_bind, names};
 use crate::objects::{Object, Volume, list};
 use crate::spec;
@@ -21,7 +22,7 @@ impl<'a> Check<'a> {
             return;
         }
         if member.nodes.is_empty() && self.allowed().count() > 1 && has_writable_bind(spec) {
-            self.remarks.object(self.options, service.name(), "without a task it is not clear which node has the files of its binds: give it a constraint for one".to_owned());
+            self.remarks.add_about(Code::IdleBinds, service.name(), "without a task it is not clear which node has the files of its binds: give it a constraint for one");
         }
         let has_data = |volume: &Volume| {
             (volume.has_files || volume.is_device() && !volume.is_remote())
@@ -41,7 +42,7 @@ impl<'a> Check<'a> {
         });
         let places = BTreeSet::from_iter(places.map(|it| &it.1.node.name));
         if places.len() > 1 && !has_volumes_by_slot(spec) {
-            self.remarks.object(self.options, "copies", format!("without a task it is not clear whether its volumes on {} count: start one, or give it a constraint", list(places)));
+            self.remarks.add(Code::Copies, format!("without a task it is not clear whether its volumes on {} count: start one, or give it a constraint", list(places)));
         }
     }
 
@@ -52,7 +53,7 @@ impl<'a> Check<'a> {
                 "its ports answer only on {}, and its first deploy in netd may replace its tasks on other nodes: give it a constraint if clients need these",
                 list(nodes)
             );
-            self.remarks.object(self.options, "places", reason);
+            self.remarks.add(Code::Places, reason);
         }
     }
 
@@ -82,9 +83,9 @@ impl<'a> Check<'a> {
         if has_files || is_followed && member.volumes.iter().any(|it| it.had_files) {
             self.note(format!("while {nodes} is down, netd lets it wait for its files; the swarm would start it without them"));
         } else if is_followed {
-            self.remarks.object(self.options, "failover", format!("its empty volumes keep it on {nodes}, and netd would not replace its task on another node after a failure: give it a constraint"));
+            self.remarks.add(Code::Failover, format!("its empty volumes keep it on {nodes}, and netd would not replace its task on another node after a failure: give it a constraint"));
         } else {
-            self.remarks.object(self.options, "failover", format!("its mounts keep it on {nodes}, and netd would not replace its tasks on other nodes after a failure: give it a constraint, or remove netd's after the move"));
+            self.remarks.add(Code::Failover, format!("its mounts keep it on {nodes}, and netd would not replace its tasks on other nodes after a failure: give it a constraint, or remove netd's after the move"));
         }
     }
 }

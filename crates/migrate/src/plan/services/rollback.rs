@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use serde_json::json;
 
 use super::Check;
+use crate::code::Code;
 use crate::objects::{Object, text};
 use crate::spec;
 
@@ -13,12 +14,12 @@ const RECENT: Duration = Duration::from_secs(24 * 3600);
 
 impl Check<'_> {
     pub(super) fn rollback(&mut self) {
-        if is_recently_updated(self.service, SystemTime::now()) {
+        if is_recently_updated(self.service, self.around.now) {
             let image = text(&spec::container(&self.service.previous_spec)["Image"]);
             let reason = format!(
                 "it has been updated within a day, and after the move, a failed one too, no `service rollback` leads to its earlier spec, with the image {image}: roll it back first if you may need that"
             );
-            self.remarks.object(self.options, "rollback", reason);
+            self.remarks.add(Code::Rollback, reason);
         }
     }
 }

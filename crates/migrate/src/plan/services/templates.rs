@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::Check;
+use crate::code::Code;
 use crate::data::{binds, has_writable_bind, hides_slots};
 use crate::objects::{Object, items, text};
 use crate::spec;
@@ -44,7 +45,7 @@ impl Check<'_> {
                 .all(|part| text(&it["Source"]).contains(part))
         };
         if spec::named_volumes(spec).any(is_by_both) && self.member.nodes.len() > 1 {
-            self.block("the names of its volumes have the node and the slot, and slots may change nodes: make each a service with a constraint");
+            self.remarks.add(Code::SlotPlaces, "the names of its volumes have the node and the slot, and slots may change nodes: make each a service with a constraint");
         }
         let has_data = !self.member.volumes.is_empty() || has_writable_bind(spec);
         let stated = json!([
@@ -84,7 +85,7 @@ impl Check<'_> {
             .iter()
             .filter_map(|(_, it)| it.name().rsplit('.').nth(1)?.parse().ok());
         if slots.max() > spec::replicas(spec) {
-            self.block("its slots have gaps, and netd's tasks would get the first ones, with their files: scale it up to its highest slot");
+            self.remarks.add(Code::SlotPlaces, "its slots have gaps, and netd's tasks would get the first ones, with their files: scale it up to its highest slot");
         }
         if has_files_of_node
             && BTreeSet::from_iter(tasks.iter().map(|it| &it.0.node.name)).len() > 1
@@ -95,7 +96,7 @@ impl Check<'_> {
 
     fn object(&mut self, reason: &str) {
         self.remarks
-            .object(self.options, self.service.name(), reason.to_owned());
+            .add_about(Code::Templates, self.service.name(), reason);
     }
 
     fn config_templates(&self) -> String {
