@@ -1,17 +1,25 @@
-//! Runs the scripts of `tests/clients`.
+//! Runs the scripts in `tests`.
 
 use anyhow::Result;
 
 use crate::lab::Lab;
 use crate::{binaries, command};
 
-/// Runs a script in the directory of a lab, and returns its output.
+/// Runs a script of `tests/clients` in the directory of a lab, and returns its output.
 ///
 /// # Errors
 /// When it fails.
 pub fn run(lab: &Lab, name: &str) -> Result<String> {
+    run_from(lab, "clients", name)
+}
+
+/// As [`run`], for a script of another `directory` in `tests`.
+///
+/// # Errors
+/// When it fails.
+pub fn run_from(lab: &Lab, directory: &str, name: &str) -> Result<String> {
     let programs = binaries::find("netd")?.with_file_name("");
-    let tools = programs.join("clients").join(name);
+    let tools = programs.join(directory).join(name);
     std::fs::create_dir_all(&tools)?;
     let words = [
         format!("--chdir={}", lab.file("").display()),
@@ -20,7 +28,7 @@ pub fn run(lab: &Lab, name: &str) -> Result<String> {
         format!("LAB={}", lab.name()),
         format!("NODE={}", lab.underlay().node(0)[0]),
         "bash".to_owned(),
-        format!("{}/tests/clients/{name}.sh", env!("CARGO_MANIFEST_DIR")),
+        format!("{}/tests/{directory}/{name}.sh", env!("CARGO_MANIFEST_DIR")),
     ];
     command::run("env", &words)
 }

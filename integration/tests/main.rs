@@ -43,6 +43,7 @@ mod shares;
 mod sockets;
 mod stack;
 mod stale_sockets;
+mod takeover;
 mod tools;
 mod trace;
 mod upgrade;

@@ -30,12 +30,12 @@ impl Lab {
         let nodes = lab.nodes();
         fs::create_dir(lab.file(DIRECTORY))?;
         nodes.iter().try_for_each(|it| lab.start_dockerd(it))?;
+        lab.start_all()?;
         for node in &nodes {
             wait::until(TIMEOUT, "dockerd answers", || {
                 lab.dockerd(node, &["version"]).is_ok()
             })?;
         }
-        lab.start_all()?;
         let address = lab.vtep("n1")?;
         lab.dockerd(
             "n1",

@@ -16,7 +16,6 @@ mod isolation;
 mod keys;
 mod logs;
 mod losses;
-mod migrate;
 mod monitoring;
 mod mounts;
 mod objects;

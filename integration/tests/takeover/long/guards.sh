@@ -1,0 +1,25 @@
+# No change in netd takes its node from a moved service, and another `move` repairs the swarm's lock and dockerd's guards.
+source "$(dirname "$0")/../prelude.sh"
+
+start_db
+migrate move db --ignore unnamed >&2
+refuses 'db would have no node*--constraint-rm' docker node update --availability drain n2
+refuses 'db would have no node' update db --constraint-add node.role==manager
+refuses 'db would have no node' docker node update --label-rm disk n2
+
+swarm service update -d --replicas 1 --config-rm service-has-moved-to-netd --constraint-rm node.id==moved-to-netd db >/dev/null
+prints '*started db in the swarm again*' migrate status
+migrate move db >&2
+
+swarm node update --label-add late=yes n2 >/dev/null
+prints '*n2 does not get late=*' migrate prepare
+
+on swarm/n2 system prune --volumes -f >/dev/null
+refuses 'has-moved-to-netd' with_volume n2 named true
+on swarm/n2 volume rm named >/dev/null
+prints '*n2: dockerd would start a container on a new volume named*' migrate status
+migrate move db >&2
+refuses 'has-moved-to-netd' with_volume n2 named true
+
+migrate back db --ignore unnamed >&2
+prints '1 1' sorted in_swarm n2 db cat /data/file /data/unnamed/file
