@@ -48,6 +48,8 @@ mod spellings;
 mod step;
 mod survey;
 mod switch;
+#[cfg(test)]
+mod tests;
 
 pub use claims::{LiveClaims, live_claims};
 pub use code::Code;
