@@ -18,6 +18,13 @@ const GONE: u32 = 20;
 /// Time limit for netd to end after SIGTERM.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 
+/// The environment in which netd reaches only the lab's own registries and mirrors. A request to any other, Docker Hub
+/// included, goes to a proxy on a closed loopback port, and its host name is never looked up.
+const NO_PUBLIC_REGISTRY: [&str; 2] = [
+    "HTTPS_PROXY=http://127.0.0.1:1",
+    "NO_PROXY=198.18.0.0/15,fd18::/15,.test",
+];
+
 impl Lab {
     /// Starts every node's netd and waits until all are ready.
     ///
@@ -83,6 +90,7 @@ impl Lab {
         };
         // In the environment that its systemd unit gives it.
         let mut words = vec!["MALLOC_ARENA_MAX=1".to_owned()];
+        words.extend(NO_PUBLIC_REGISTRY.map(ToOwned::to_owned));
         if self.spec.slow_disks.iter().any(|it| it == node) {
             words.push(format!("LD_PRELOAD={}", self.slow_disk()?.display()));
         }

@@ -138,3 +138,29 @@ fn a_stored_login_pulls_the_next_image_while_the_old_task_runs() -> Result<()> {
     registry.stop()?;
     lab.down()
 }
+
+#[test]
+fn a_name_without_a_registry_leads_to_the_mirror_of_a_lab_and_then_to_loopback() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut spec = Spec {
+        mode: Mode::Plain,
+        ..Spec::new(&Spec::unique_name("hub"), 1)
+    };
+    let mirror = SocketAddr::new(spec.underlay().node(0)[0], PORT);
+    let args = ["registry-mirror", "insecure-registry"].map(|name| format!("--{name}={mirror}"));
+    spec.node_args.insert("n1".to_owned(), args.into());
+    let lab = Lab::started(spec)?;
+    image::write("web:1", &lab.file("web.tar"))?;
+    let registry = Registry::start(&lab, "n1", mirror)?;
+    registry.push(&lab.file("web.tar"), "library/web:1")?;
+    lab.netctl("n1", &["image", "pull", "web:1"])?;
+    let refusal = run_in(&lab, "not netctl image pull web:2 2>&1")?;
+    ensure!(
+        refusal.contains("through the proxy http://127.0.0.1:1"),
+        "{refusal}"
+    );
+    registry.stop()?;
+    lab.down()
+}
