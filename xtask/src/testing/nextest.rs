@@ -22,6 +22,9 @@ use crate::workspace::Workspace;
 /// Enables the long variants of tests.
 const LONG_VARIABLE: &str = "NETD_TEST_LONG";
 
+/// The tests that run only with `--long`: those in a module `long`.
+const LONG_TESTS: &str = "test(/(^|::)long::/)";
+
 /// Number of processors from which twice as many tests run at a time.
 const WIDE: usize = 4;
 
@@ -37,6 +40,11 @@ pub(super) fn run(
 ) -> Result<Vec<Case>> {
     let selected = request.filter.as_deref();
     let selected = selected.map_or_else(|| "all()".to_owned(), |it| filterset(it, suites));
+    let selected = if request.long {
+        selected
+    } else {
+        format!("({selected}) - {LONG_TESTS}")
+    };
     let (package, programs) = SIMULATIONS;
     let simulations = programs.map(|it| format!("binary_id(={package}::{it})"));
     let others = format!("({selected}) - ({})", simulations.join(" | "));
