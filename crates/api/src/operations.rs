@@ -198,7 +198,7 @@ macro_rules! operations {
         fn create_service(json spec: &'a ServiceSpec) -> json Accepted = POST "/services" Slow;
         /// Checks a new service without creating it. The ID of the answer is empty.
         fn plan_service(json spec: &'a ServiceSpec) -> json Accepted = POST "/service-plan" Usual;
-        /// Gives a service another spec; [`crate::Reason::OutOfSequence`] if it has changed meanwhile, as for all objects.
+        /// Gives a service another spec; [`crate::Reason::OutOfSequence`] if its spec has changed since the stated version, as for all objects.
         fn update_service(path name: &'a str, json change: &'a Change<ServiceSpec>) -> json Accepted = POST "/services/{name}/update" Slow;
         /// Gives a service more or fewer tasks.
         fn scale(path name: &'a str, json scale: &'a Scale) -> json Accepted = POST "/services/{name}/scale" Usual;
@@ -208,8 +208,8 @@ macro_rules! operations {
         fn run_job(path name: &'a str) -> json Service = POST "/services/{name}/run" Usual;
         /// Begins to move tasks to the nodes that have fewer.
         fn rebalance(json request: &'a RebalanceRequest) -> json RebalanceReport = POST "/rebalance" Slow;
-        /// Gives a service its previous spec.
-        fn roll_back(path name: &'a str) -> json Accepted = POST "/services/{name}/rollback" Usual;
+        /// Gives a service its previous spec; with a version, only if the present spec is still that of this version.
+        fn roll_back(path name: &'a str, option version: Option<u64>) -> json Accepted = POST "/services/{name}/rollback" Usual;
         /// Logs of a service.
         fn service_logs(path name: &'a str, query query: &'a LogQuery) -> lines Feed<LogEvent> = GET "/services/{name}/logs" Usual;
         /// Names and IDs of the objects that services refer to.

@@ -23,6 +23,7 @@ mod steering;
 mod takeover;
 mod token;
 mod upkeep;
+mod versions;
 mod volume;
 
 pub use access::{changes_access, update_losses};
@@ -69,6 +70,7 @@ pub use standalone::report_containers;
 pub use takeover::{check_swarm_claims, forget_returned, may_add_claims};
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
 pub use upkeep::{UpkeepRefusal, disable_backups, enable_backups, rebalance, request_backups};
+pub use versions::check_version;
 pub use volume::{
     FoundCopy, VolumeRefusal, adopt_volumes, awaited_volumes, check_obstacles, forget_contender,
     forget_volume, has_many_writers, move_volume, obstacles, own_imported, recover_volume,
@@ -77,8 +79,7 @@ pub use volume::{
 
 use model::spec::ServiceSpec;
 
-use crate::object::Stored;
-use crate::state::{Refusal, State};
+use crate::state::State;
 
 /// Warnings for the labels of a service that have no effect yet, and for the ports that it takes from containers.
 /// The services that are `coming` count as present.
@@ -98,10 +99,4 @@ pub fn service_warnings(state: &State, spec: &ServiceSpec, coming: &[ServiceSpec
         standalone::warnings(state, spec),
     ]
     .concat()
-}
-
-fn check_version<T: Stored>(object: &T, version: u64) -> Result<(), Refusal> {
-    let (kind, id) = (T::KIND, object.id());
-    let current = object.meta().version == version;
-    current.then_some(()).ok_or(Refusal::Stale { kind, id })
 }

@@ -14,6 +14,7 @@ mod token;
 mod volume;
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use imbl::OrdMap;
@@ -52,6 +53,21 @@ pub struct Meta {
     pub version: u64,
     pub created: Time,
     pub updated: Time,
+    /// The version since which the spec is the same, if a later change has left the spec alone; otherwise 0. Only services,
+    /// nodes and the cluster have it: the leader records addresses, ports and status in them while clients edit their specs.
+    #[serde(default)]
+    pub same_spec_since: u64,
+}
+
+impl Meta {
+    /// The versions that have the present spec. A client that has read one of them has missed no other client's update.
+    #[must_use]
+    pub const fn versions_of_spec(&self) -> RangeInclusive<u64> {
+        match self.same_spec_since {
+            0 => self.version..=self.version,
+            first => first..=self.version,
+        }
+    }
 }
 
 pub type Table<T> = OrdMap<Id, Arc<T>>;
@@ -209,6 +225,18 @@ objects! {
     NodeVolumes inventories "list of volumes" |_| None;
     /// The failures and restarts of a service's tasks.
     TaskEndings endings "list of endings" |_| None;
+}
+
+impl Object {
+    /// Whether both are versions of a service, a node or the cluster, and have the same spec.
+    pub(crate) fn has_spec_of(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Service(one), Self::Service(other)) => one.spec == other.spec,
+            (Self::Node(one), Self::Node(other)) => one.spec == other.spec,
+            (Self::Cluster(one), Self::Cluster(other)) => one.spec == other.spec,
+            _ => false,
+        }
+    }
 }
 
 /// Settings of the whole cluster.

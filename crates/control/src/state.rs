@@ -246,6 +246,7 @@ impl State {
                     version: index,
                     created: before.as_ref().map_or(time, |it| it.meta().created),
                     updated: time,
+                    same_spec_since: self.same_spec_since(before.as_ref(), &object),
                 });
                 Some(object)
             }
@@ -256,6 +257,15 @@ impl State {
             after,
             time,
         })
+    }
+
+    /// The value of [`Meta::same_spec_since`] after a change.
+    fn same_spec_since(&self, before: Option<&Object>, after: &Object) -> u64 {
+        // Managers of 0.10.0 lack the field, and all managers must have the same state.
+        let is_recorded = self.format >= Format::new(10);
+        before
+            .filter(|before| is_recorded && before.has_spec_of(after))
+            .map_or(0, |before| *before.meta().versions_of_spec().start())
     }
 
     /// Makes sure that no other object of the kind has the name. The comparison ignores case.

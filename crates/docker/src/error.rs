@@ -42,7 +42,7 @@ impl Error {
     }
 
     /// Docker's clients know it with the prefix of gRPC.
-    pub(crate) fn out_of_sequence() -> Self {
+    fn out_of_sequence() -> Self {
         let message = "rpc error: code = Unknown desc = update out of sequence";
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
     }

@@ -155,12 +155,9 @@ pub(crate) async fn update(
     let version = parameters.number("version")?;
     let version = version.ok_or_else(|| Error::invalid("invalid service version ''"))?;
     if parameters.get("rollback") == Some("previous") {
-        if engine.client.service(&name).await?.version != version {
-            return Err(Error::out_of_sequence());
-        }
         let accepted = engine
             .client
-            .roll_back(&name)
+            .roll_back(&name, Some(version))
             .await
             .map_err(Error::of_managers)?;
         return Ok(Json(json!({"Warnings": accepted.warnings})));

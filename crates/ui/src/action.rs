@@ -55,7 +55,7 @@ async fn attempt(api: &dyn NodeApi, action: &Action) -> Result<Vec<String>, Clie
             )
             .await?
         }
-        Action::Rollback { name } => api.roll_back(name).await?,
+        Action::Rollback { name } => api.roll_back(name, None).await?,
         Action::Run { name } => return api.run_job(name).await.map(|_| Vec::new()),
         Action::StackRollback { name } => {
             let report = api.roll_back_stack(name, None, false).await?;

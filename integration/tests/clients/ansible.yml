@@ -21,9 +21,6 @@
     - community.docker.docker_config: {name: page, data: from a config}
     - community.docker.docker_volume: {name: data, labels: {tier: back}}
     - community.docker.docker_node: {hostname: n1, labels: {disk: ssd}}
-      # A node's own reports change its version, too.
-      retries: 3
-      delay: 1
     - community.docker.docker_swarm_service:
         name: web
         image: web:1

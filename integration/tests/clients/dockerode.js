@@ -11,12 +11,12 @@ const Image = 'web:1';
 const nodes = ['n1', 'n2', 'n3'].map((name) => new Docker({ socketPath: `${name}.sock`, version: 'v1.43' }));
 const [docker, ...workers] = nodes;
 
-async function eventually(check, mayPass = () => true) {
+async function eventually(check) {
   for (const deadline = Date.now() + PATIENCE; ; await pause(100)) {
     try {
       return await check();
     } catch (error) {
-      if (Date.now() > deadline || !mayPass(error)) throw error;
+      if (Date.now() > deadline) throw error;
     }
   }
 }
@@ -30,13 +30,10 @@ function outputs(stream) {
 }
 
 // As CapRover does: the inspected specification goes back, with the version in it.
-function update(service, change) {
-  const attempt = async () => {
-    const { Spec, Version } = await service.inspect();
-    change(Spec);
-    await service.update({ ...Spec, version: Version.Index, authconfig: {} });
-  };
-  return eventually(attempt, (error) => /out of sequence/.test(error.message));
+async function update(service, change) {
+  const { Spec, Version } = await service.inspect();
+  change(Spec);
+  await service.update({ ...Spec, version: Version.Index, authconfig: {} });
 }
 
 function running(name, count, Env) {

@@ -130,14 +130,9 @@ create() {
         --rollback-monitor 100ms --name "$@" >/dev/null
 }
 
-# update NAME ARGUMENT...: tries again if the manager changed the service between the client's reading and writing.
+# update NAME ARGUMENT...: does not wait for the tasks.
 update() {
-    local output
-    for _ in {1..10}; do
-        output=$(trap - ERR && docker service update --detach "${@:2}" "$1" 2>&1) && return
-        [[ $output == *'update out of sequence'* ]] || break
-    done
-    fail "service update $*: $output"
+    docker service update --detach "${@:2}" "$1" >/dev/null
 }
 
 # service NAME TEMPLATE

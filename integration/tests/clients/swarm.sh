@@ -7,9 +7,8 @@ node() {
     docker node inspect --format "$2" "$1"
 }
 
-# A node's own reports change its version, too.
 update_node() {
-    eventually docker node update "${@:2}" "$1"
+    docker node update "${@:2}" "$1" >/dev/null
 }
 
 # tasks SERVICE TEMPLATE: a line for each task, ended ones included.
@@ -406,9 +405,9 @@ node_leaves_and_joins_with_a_rotated_token() {
 }
 
 nodes_are_promoted_and_demoted() {
-    eventually docker node promote n2 n3
+    docker node promote n2 n3 >/dev/null
     eventually prints 'Leader Reachable Reachable' sorted on n2 node ls --format '{{.ManagerStatus}}'
-    eventually on n3 node update --label-add from=n3 n1
+    on n3 node update --label-add from=n3 n1 >/dev/null
     eventually prints n3 node n1 '{{.Spec.Labels.from}}'
     eventually docker node demote n3
     eventually refuses 'not a swarm manager' on n3 node ls

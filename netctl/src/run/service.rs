@@ -72,7 +72,7 @@ pub(super) async fn execute(
         ServiceVerb::Rollback { name, detach } => (
             detach,
             Goal::Rollback,
-            accepted(client.roll_back(&name).await?),
+            accepted(client.roll_back(&name, None).await?),
         ),
     };
     if is_forced

@@ -13,7 +13,6 @@ pub(super) async fn service(
     change: &Change<ServiceSpec>,
 ) -> Result<Accepted, ClientError> {
     let current = api.service(name).await?;
-    check_version(current.version, change.version)?;
     let mut spec = current.spec;
     spec.mode = match (spec.mode, change.spec.mode) {
         (Mode::ReplicatedJob { concurrent, .. }, Mode::ReplicatedJob { total, .. }) => {
@@ -23,10 +22,13 @@ pub(super) async fn service(
     };
     spec.task.force = change.spec.task.force;
     let references = api.references().await?;
-    if normalised(&spec, &references) != normalised(&change.spec, &references) {
-        return Err(forbidden("scale a service or restart its tasks"));
-    }
-    let version = current.version;
+    let is_permitted = normalised(&spec, &references) == normalised(&change.spec, &references);
+    let version = change.version;
+    check(
+        is_permitted,
+        (current.version, version),
+        "scale a service or restart its tasks",
+    )?;
     api.update_service(&current.id, &Change { version, spec })
         .await
 }
@@ -39,32 +41,41 @@ pub(super) async fn node(
     change: &Change<NodeSpec>,
 ) -> Result<Accepted, ClientError> {
     let current = api.node(name).await?;
-    check_version(current.version, change.version)?;
     let permitted = NodeSpec {
         availability: change.spec.availability,
         ..current.spec
     };
-    if change.spec != permitted {
-        return Err(forbidden("change the availability of a node"));
-    }
+    let versions = (current.version, change.version);
+    check(
+        change.spec == permitted,
+        versions,
+        "change the availability of a node",
+    )?;
     api.update_node(&current.id, strict, change).await
 }
 
-/// The comparison holds only for the version that the update replaces.
-fn check_version(current: u64, stated: u64) -> Result<(), ClientError> {
-    (current == stated)
-        .then_some(())
-        .ok_or_else(|| ClientError::Refused {
-            status: StatusCode::INTERNAL_SERVER_ERROR.as_u16(),
-            reason: Reason::OutOfSequence,
-            message: "update out of sequence".to_owned(),
-        })
-}
-
-fn forbidden(permitted: &str) -> ClientError {
-    let message =
-        format!("this update needs the role admin: the role operate may only {permitted}");
-    refusal(StatusCode::FORBIDDEN, message)
+/// Judges an update that was compared with the version `compared`, and that states the version `stated`.
+///
+/// Managers accept the update only if the spec is unchanged since `stated`. So the comparison holds for the spec that the
+/// update replaces, unless `stated` is the later version.
+fn check(
+    is_permitted: bool,
+    (compared, stated): (u64, u64),
+    permitted: &str,
+) -> Result<(), ClientError> {
+    if is_permitted && stated <= compared {
+        return Ok(());
+    }
+    if stated == compared {
+        let message =
+            format!("this update needs the role admin: the role operate may only {permitted}");
+        return Err(refusal(StatusCode::FORBIDDEN, message));
+    }
+    Err(ClientError::Refused {
+        status: StatusCode::INTERNAL_SERVER_ERROR.as_u16(),
+        reason: Reason::OutOfSequence,
+        message: "update out of sequence".to_owned(),
+    })
 }
 
 /// Removes differences without meaning: Docker's clients refer to objects by ID, and sort lists.
@@ -93,4 +104,27 @@ fn normalised(spec: &ServiceSpec, references: &References) -> ServiceSpec {
         mounts.sort_by(|one, other| one.target.cmp(&other.target));
     }
     spec
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_permitted_update_of_no_later_version_reaches_the_managers() {
+        let status = |is_permitted, stated| {
+            check(is_permitted, (7, stated), "scale")
+                .err()
+                .and_then(|error| error.status())
+        };
+        assert_eq!(
+            [6, 7, 8].map(|stated| status(true, stated)),
+            [None, None, Some(500)]
+        );
+        // With an earlier version, the difference may be another client's update.
+        assert_eq!(
+            [6, 7, 8].map(|stated| status(false, stated)),
+            [Some(500), Some(403), Some(500)]
+        );
+    }
 }

@@ -405,13 +405,20 @@ pub(crate) async fn restart(agent: &ThisNode, name: &str) -> Result<Accepted, Re
     Ok(accepted)
 }
 
-pub(crate) async fn roll_back(agent: &ThisNode, name: &str) -> Result<Accepted, Refusal> {
+pub(crate) async fn roll_back(
+    agent: &ThisNode,
+    name: &str,
+    version: Option<u64>,
+) -> Result<Accepted, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
     let found = state.find::<control::Service>(name)?;
     let existing = existing::find(agent, &state, &Vec::from_iter(found.previous.as_deref())).await;
     let going_back = manager.command(|draft| {
         let (before, now) = (State::clone(draft), draft.find::<control::Service>(name)?);
+        if let Some(version) = version {
+            command::check_version(&*now, version)?;
+        }
         command::roll_back_service(draft, now.id)?;
         existing.apply(draft, now.id)?;
         if let Some(previous) = &now.previous {

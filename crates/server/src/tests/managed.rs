@@ -134,7 +134,7 @@ async fn a_service_is_made_scaled_and_removed() {
         .await
         .unwrap();
     cluster.until(|| assigned(3)).await;
-    client.roll_back("web").await.unwrap();
+    client.roll_back("web", None).await.unwrap();
     let mode = client.service("web").await.unwrap().spec.mode;
     assert_eq!(mode, Mode::Replicated { replicas: 2 });
 
