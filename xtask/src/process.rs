@@ -48,17 +48,7 @@ pub(crate) fn command(program: &str) -> Command {
 
 /// A command for `cargo`, of the toolchain that runs this program, in `root`.
 pub(crate) fn cargo(root: &Path) -> Command {
-    in_workspace(command("cargo"), root)
-}
-
-/// As [`cargo`], at the lowest priority.
-pub(crate) fn background_cargo(root: &Path) -> Command {
-    let mut nice = command("nice");
-    nice.args(["-n", "19", "cargo"]);
-    in_workspace(nice, root)
-}
-
-fn in_workspace(mut cargo: Command, root: &Path) -> Command {
+    let mut cargo = command("cargo");
     cargo
         .current_dir(root)
         .env_remove("CARGO_TARGET_DIR")

@@ -1,7 +1,6 @@
 //! Runs tests by cargo-nextest, on the schedule of `.config/nextest.toml`.
 //!
-//! Only the simulations need optimised code. A second nextest compiles and runs them at the lowest priority, with the
-//! processor time that the other tests leave while they wait.
+//! Only the simulations need optimised code. A second nextest compiles and runs them while the other tests run.
 
 use std::fs::{self, File};
 use std::num::NonZero;
@@ -16,7 +15,7 @@ use super::report::{self, Case};
 use super::suite::{ERROR_STACKS, SIMULATIONS, Suite};
 use super::{Request, earlier};
 use crate::binaries::{self, Profile};
-use crate::process::{background_cargo, cargo, output, say};
+use crate::process::{cargo, output, say};
 use crate::workspace::Workspace;
 
 /// Enables the long variants of tests.
@@ -85,7 +84,7 @@ pub(super) fn run(
 /// Starts the build and the run of the simulations, with their output in `log`.
 fn simulate(workspace: &Workspace, request: &Request, selected: &str, log: &Path) -> Result<Run> {
     let log = File::create(log).with_context(|| format!("create {}", log.display()))?;
-    let mut nextest = nextest(background_cargo(workspace.root()), request, selected);
+    let mut nextest = nextest(cargo(workspace.root()), request, selected);
     nextest
         .args(["--workspace", "--cargo-profile=test"])
         .args(SIMULATIONS.1.map(|it| format!("--test={it}")))
