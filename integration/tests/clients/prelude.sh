@@ -82,8 +82,11 @@ prints() {
 
 # refuses TEXT COMMAND...: the command fails, and says so.
 refuses() {
-    local output
-    output=$(trap - ERR && "${@:2}" 2>&1) && fail "${*:2}: expected the error '$1', got success: $output"
+    local output status=0
+    output=$(trap - ERR && "${@:2}" 2>&1) || status=$?
+    ((status != 0)) || fail "${*:2}: expected the error '$1', got success: $output"
+    # The status of timeout(1).
+    ((status != 124)) || fail "${*:2}: expected the error '$1', but the command has not ended: $output"
     [[ $output == *$1* ]] || fail "${*:2}: expected the error '$1', got '$output'"
 }
 
