@@ -411,7 +411,7 @@ fn a_rollback_to_another_directory_needs_force_if_its_deploy_did() {
 }
 
 #[test]
-fn a_rollback_during_an_upgrade_does_not_skip_the_release_of_docker() {
+fn a_rollback_does_not_skip_the_release_of_docker() {
     let mut world = world();
     deploy(&mut world, &release("first"));
     deploy(&mut world, &release("second"));
