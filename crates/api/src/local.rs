@@ -16,10 +16,10 @@ pub struct ContainerSpec {
     pub name: Option<String>,
     /// What runs. Its networks are those of the node, `host` for the host's own, or `none`.
     pub task: TaskSpec,
-    /// Its addresses on networks that only the node has; any that is free unless given. Earlier releases do not know them.
+    /// Its addresses on networks that only the node has; any that is free unless given.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub addresses: BTreeMap<String, IpAddr>,
-    /// Settings of its interfaces, by network. Earlier releases do not know them.
+    /// Settings of its interfaces, by network.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub interfaces: BTreeMap<String, InterfaceSpec>,
     /// The container whose PID namespace it joins.
@@ -45,7 +45,7 @@ pub struct ContainerSpec {
     pub auto_remove: bool,
     /// Whether clients can write to its standard input.
     pub open_stdin: bool,
-    /// Whether that ends with the first client's. Earlier releases do not know it.
+    /// Whether that ends with the first client's.
     #[serde(skip_serializing_if = "is_false")]
     pub stdin_once: bool,
     /// Settings as a client of Docker has stated them, in its JSON. They are for such clients only, and not known to earlier
@@ -55,7 +55,7 @@ pub struct ContainerSpec {
 }
 
 impl ContainerSpec {
-    /// Moves `CreateSource` of its mounts to `MakeDirectories`, which release 0.8 can read.
+    /// Moves `CreateSource` of its mounts to `MakeDirectories`, the form in which nodes store it.
     pub fn list_directories(&mut self) {
         for mount in self.task.container.iter_mut().flat_map(|it| &mut it.mounts) {
             if std::mem::take(&mut mount.create_source) {
@@ -135,7 +135,7 @@ pub struct Connecting {
     pub aliases: Vec<String>,
     /// Its address; any that is free unless given.
     pub address: Option<IpAddr>,
-    /// Settings of its interface. Earlier releases do not know them.
+    /// Settings of its interface.
     #[serde(skip_serializing_if = "InterfaceSpec::is_empty")]
     pub interface: InterfaceSpec,
 }
@@ -212,7 +212,7 @@ pub struct ContainerPort {
     /// What clients dial; `null` for any that is free.
     #[serde(default)]
     pub port: Option<u16>,
-    /// End of a range that begins with `port`, of which the first free port is taken. Earlier releases do not know it.
+    /// End of a range that begins with `port`, of which the first free port is taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_port: Option<u16>,
     /// What the container listens on.
@@ -370,10 +370,10 @@ pub struct Exec {
     pub user: Option<String>,
     /// Whether it has a terminal.
     pub tty: bool,
-    /// Whether it has all capabilities. Earlier releases do not know it.
+    /// Whether it has all capabilities.
     #[serde(skip_serializing_if = "is_false")]
     pub privileged: bool,
-    /// The attribute `execID` of its events. Earlier releases do not know it.
+    /// The attribute `execID` of its events.
     #[serde(rename = "ID", skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
 }

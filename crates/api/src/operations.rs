@@ -405,7 +405,7 @@ macro_rules! operations {
         /// Gives it another restart policy.
         fn set_restart_policy(path name: &'a str, param restart: RestartPolicy, option max_restarts: u64) -> json Container
             = POST "/containers/{name}/restart-policy" Long;
-        /// Gives it other limits. Reservations are ignored.
+        /// Gives it other limits, for netctl of 0.10.0. Reservations are ignored.
         fn limit_container(path name: &'a str, json limits: &'a Resources) -> json Container = POST "/containers/{name}/limits" Long;
         /// Gives a container other limits and cgroup settings, at once if it runs.
         fn update_container(path name: &'a str, json update: &'a ContainerUpdate) -> json Accepted

@@ -480,8 +480,7 @@ fn write(executor: &Executor, directory: &Path, files: &TaskFiles) -> Result<(),
         )?);
     } else {
         task.files = mounts;
-        // A task with all capabilities could unmount the cover. After a rollback to release 0.1, health checks of such a task
-        // read its directory from inside its mount namespace.
+        // A task with all capabilities could unmount the cover.
         if task.capabilities.is_some() {
             task.hidden.clone_from(&executor.hidden);
         }

@@ -26,7 +26,6 @@ pub(crate) fn execute(directory: &str, command: &[&str]) -> Result<ExitCode> {
 
 /// Tells netd, which is at stdin, that the time of a health check begins.
 pub(crate) fn report_start() {
-    // Release 0.8 has a pipe there, and does not wait for this.
     let _ = rustix::io::write(std::io::stdin(), b"\n");
 }
 

@@ -23,7 +23,7 @@ impl Lab {
                 .ask(node, "status")
                 .ok()
                 .filter(|it| it["State"] == "ready")?;
-            // Earlier releases count no passes, and a node without a topology makes none.
+            // A node without a topology makes no passes.
             let has_passed = !status["Audit"]["FullPasses"].as_object()?.is_empty();
             has_passed.then(|| status["Audit"].clone())
         };

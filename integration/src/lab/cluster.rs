@@ -49,15 +49,7 @@ impl Lab {
     pub fn form(&self, managers: u8) -> Result<()> {
         let nodes = self.nodes();
         let (first, others) = nodes.split_first().context("a node")?;
-        let created = self.netctl(first, &["cluster", "init"]);
-        if self.netd.is_some() {
-            // An earlier release may answer before the node knows its cluster, or report an error.
-            let is_known = || self.netctl(first, &["node", "ls"]).is_ok();
-            wait::until(TIMEOUT, "the first node knows its cluster", is_known)
-                .with_context(|| format!("{created:?}"))?;
-        } else {
-            created?;
-        }
+        self.netctl(first, &["cluster", "init"])?;
         let token = |role| {
             let token = self.netctl(first, &["cluster", "token", role, "-q"])?;
             Ok::<_, anyhow::Error>(token.trim().to_owned())
@@ -67,17 +59,10 @@ impl Lab {
         for (node, index) in others.iter().zip(1..) {
             let token = if index < managers { &manager } else { &worker };
             self.netctl(node, &["cluster", "join", "--token", token, &address])?;
-            let knows_it = || {
-                self.netctl(node, &["member", "ls"])?;
-                let is_manager = index < managers;
-                is_manager
-                    .then(|| self.netctl(node, &["node", "ls"]))
-                    .transpose()
-            };
-            if self.netd.is_some() {
-                wait::until(TIMEOUT, "the node knows its cluster", || knows_it().is_ok())?;
+            self.netctl(node, &["member", "ls"])?;
+            if index < managers {
+                self.netctl(node, &["node", "ls"])?;
             }
-            knows_it()?;
         }
         self.wait_managers(managers.into())
     }

@@ -367,7 +367,6 @@ impl Create {
         });
         self.settings.apply(container);
         self.lists.apply(container);
-        // Earlier releases refuse `Mount::create_source`.
         let binds = self.volume.iter().filter(|it| it.kind == MountKind::Bind);
         let make_directories = binds.filter_map(|it| it.source.clone()).collect();
         container.mounts.extend(self.volume);

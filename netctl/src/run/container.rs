@@ -158,10 +158,8 @@ async fn alter(client: &Client, verb: AlterVerb, out: &mut impl Write) -> Result
                             reason: api::Reason::Other,
                             message: format!("{name}: {error}"),
                         })?;
-                if after.cgroup != before.cgroup {
+                if after != before {
                     warn(&client.update_container(name, &after).await?.warnings);
-                } else if after != before {
-                    client.limit_container(name, &after.resources).await?;
                 }
                 if let Some((policy, max)) = it.restart {
                     client.set_restart_policy(name, policy, max).await?;

@@ -164,8 +164,8 @@ fn wait(own: &Socket, netd: Option<&UnixStream>, sockets: &[Socket]) -> io::Resu
     Ok(())
 }
 
-/// Whether the client is a netd that wants the path but does not ask this holder: one of another instance, or of a release
-/// before 0.9. It connects to see whether the socket is in use, and retries for two seconds.
+/// Whether the client is a netd that wants the path but does not ask this holder: one of another instance.
+/// It connects to see whether the socket is in use, and retries for two seconds.
 fn is_netd(client: &UnixStream) -> bool {
     socket_peercred(client).is_ok_and(|peer| {
         let name = fs::read_to_string(format!("/proc/{}/comm", peer.pid.as_raw_nonzero()));

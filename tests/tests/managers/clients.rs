@@ -150,7 +150,6 @@ fn order(draft: &mut Draft, name: &str, what: usize, replicas: u64) -> Result<()
     let Some(service) = draft.named::<Service>(name).cloned() else {
         let mut spec = ServiceSpec::new(name.parse().unwrap(), &["serve"]);
         spec.mode = Mode::Replicated { replicas };
-        // The first release does not know such a limit.
         let clients = if what < 4 { "" } else { "192.0.2.0/24" };
         spec.endpoint.ports = vec![port(clients)];
         return command::create_service(draft, spec).map(drop);

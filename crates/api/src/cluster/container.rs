@@ -38,7 +38,7 @@ pub struct Container {
     /// Resource limits of its processes, by name: `nofile`.
     pub ulimits: BTreeMap<String, Ulimit>,
     /// Name servers for names outside of the cluster; those of the node if there are none. This and all that follows is left out
-    /// where it says nothing: earlier releases do not know it.
+    /// where it says nothing.
     #[serde(skip_serializing_if = "is_default")]
     pub dns_servers: Vec<IpAddr>,
     /// Login for the registry of the image. It is never returned; an update without one keeps it.

@@ -32,7 +32,7 @@ pub struct Data {
     /// Whether tasks see it with its templates filled in.
     #[serde(default)]
     pub template: bool,
-    /// Grows with every change of this object. Not known to earlier releases.
+    /// Grows with every change of this object.
     #[serde(default)]
     pub version: u64,
 }

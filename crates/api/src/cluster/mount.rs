@@ -51,7 +51,7 @@ pub struct Mount {
     pub read_only: bool,
     /// Mount propagation of a bind mount; `rprivate` by default.
     pub propagation: Option<String>,
-    /// Treatment of the mounts below the source of a bind mount. Left out by default: earlier releases do not know it.
+    /// Treatment of the mounts below the source of a bind mount. Left out by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bind_recursive: Option<BindRecursive>,
     /// The file or directory of the volume that is mounted instead of all of it. Left out likewise.
@@ -68,7 +68,7 @@ pub struct Mount {
     pub tmpfs_size: u64,
     /// Permissions of a tmpfs; 1777, which is 1023, by default.
     pub tmpfs_mode: Option<u32>,
-    /// Further options of mount(8) for a tmpfs: `exec`, `uid=1000`. Left out if there are none: earlier releases do not know them.
+    /// Further options of mount(8) for a tmpfs: `exec`, `uid=1000`. Left out if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tmpfs_options: Vec<String>,
     /// Whether the missing source of a bind mount, or a missing subpath, is created as a directory at each start. Left out likewise.

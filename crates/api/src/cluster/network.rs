@@ -28,10 +28,10 @@ pub struct NetworkSpec {
     pub mtu: Option<u16>,
     /// Its VXLAN network identifier; `null` for any that is free.
     pub vni: Option<u32>,
-    /// Options for drivers of Docker that netd does not need, kept for clients. Earlier releases do not know them.
+    /// Options for drivers of Docker that netd does not need, kept for clients.
     #[serde(skip_serializing_if = "Labels::is_empty")]
     pub driver_options: Labels,
-    /// Whether its packets are encrypted between nodes. Earlier releases do not know this field.
+    /// Whether its packets are encrypted between nodes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub encrypted: bool,
     /// Whether only the node that is asked has it, for containers that belong to no service.

@@ -49,7 +49,7 @@ pub struct Node {
     /// Name and version of the program that starts containers; empty if there is none.
     #[serde(default)]
     pub runtime: String,
-    /// Where its manager is reached: `host:port`; empty for workers. Not known to earlier releases, like what follows.
+    /// Where its manager is reached: `host:port`; empty for workers.
     #[serde(default)]
     pub manager_address: String,
     /// When it joined.
@@ -73,7 +73,7 @@ pub struct NodeSpec {
     pub role: Role,
     /// Whether it takes tasks.
     pub availability: Availability,
-    /// A name that a client of Docker has given it. Only such clients use it, and earlier releases do not know it.
+    /// A name that a client of Docker has given it. Only such clients use it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
 }

@@ -32,7 +32,6 @@ pub struct ServiceSpec {
     /// How they are when the change before is taken back.
     pub rollback: UpdatePolicy,
     /// How a client of Docker has stated it, where that differs: for such clients only. Other clients leave it as it is.
-    /// Earlier releases do not know it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub docker: Option<String>,
 }
@@ -173,7 +172,7 @@ pub struct TaskSpec {
     /// Those of Docker's that it does not have, or `ALL`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cap_drop: Option<Vec<String>>,
-    /// The container that it runs in; `null` for the host's file system. Clients of earlier releases do not know it.
+    /// The container that it runs in; `null` for the host's file system.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container: Option<Container>,
     /// The networks that it is on.

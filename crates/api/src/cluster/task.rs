@@ -43,7 +43,7 @@ pub struct Task {
     pub command: Vec<String>,
     /// Where it is reached.
     pub networks: Vec<TaskNetwork>,
-    /// Its service's identifier. This and what follows is not known to earlier releases.
+    /// Its service's identifier.
     #[serde(rename = "ServiceID", default)]
     pub service_id: String,
     /// Its number in a replicated service, from 1; 0 elsewhere.

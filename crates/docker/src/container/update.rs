@@ -40,10 +40,8 @@ pub(crate) async fn update(
         ContainerUpdate::of(&spec),
     );
     let mut warnings = Vec::new();
-    if (&after.cgroup, &after.docker) != (&before.cgroup, &before.docker) {
+    if after != before {
         warnings = client.update_container(&name, &after).await?.warnings;
-    } else if after != before {
-        client.limit_container(&name, &after.resources).await?;
     }
     if let Some(policy) = policy {
         let max = restart.maximum_retry_count;

@@ -319,7 +319,6 @@ fn cluster(manager: &Manager) -> Option<Cluster> {
             encrypted: Some(spec.encrypted),
             routed: spec.routed.then_some(true),
             rebalance: spec.rebalance.then_some(true),
-            // Clients before 0.9 refuse the field.
             heartbeat_ms: (spec.heartbeat != spec::ClusterSpec::default().heartbeat)
                 .then(|| u64::try_from(spec.heartbeat.as_millis()).unwrap_or(u64::MAX)),
             discovery: Some(spec.discovery.clone()).filter(|it| !it.is_empty()),

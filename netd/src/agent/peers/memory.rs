@@ -370,7 +370,7 @@ fn write(
     appendix: &Appendix,
 ) -> io::Result<()> {
     let heard = tables.iter().map(|(name, table)| {
-        // Without the records that tombstones hide: 0.9.0 would use them.
+        // Without the records that tombstones hide.
         let counted = owners
             .get(name)
             .map(|it| it.published.as_ref().unwrap_or(&it.records));
