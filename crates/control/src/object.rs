@@ -231,7 +231,10 @@ impl Object {
     /// Whether both are versions of a service, a node or the cluster, and have the same spec.
     pub(crate) fn has_spec_of(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Service(one), Self::Service(other)) => one.spec == other.spec,
+            // `docker service update JOB` starts a job without a schedule again, even with the same spec. A repeated request must not.
+            (Self::Service(one), Self::Service(other)) => {
+                one.spec == other.spec && (one.runs.is_some() || one.iteration == other.iteration)
+            }
             (Self::Node(one), Self::Node(other)) => one.spec == other.spec,
             (Self::Cluster(one), Self::Cluster(other)) => one.spec == other.spec,
             _ => false,

@@ -17,12 +17,13 @@ pub fn check_version<T: Stored>(object: &T, version: u64) -> Result<(), Refusal>
 #[cfg(test)]
 mod tests {
     use formats::Format;
-    use model::spec::PublishSpec;
+    use model::spec::{Mode, PublishSpec, RestartCondition};
     use model::{Id, PublishMode};
 
     use super::*;
+    use crate::command::{CommandErrorKind, Rollback, create_service, update_service};
     use crate::testing::{World, port, service, signer};
-    use crate::{Cluster, Node, NodeState, Service};
+    use crate::{Cluster, Draft, Node, NodeState, Service};
 
     const WEB: Id = Id::new(20);
 
@@ -78,6 +79,22 @@ mod tests {
             ],
             read
         );
+    }
+
+    #[test]
+    fn a_repeated_request_does_not_start_a_job_twice() {
+        let mut world = world_with_automatic_port();
+        let mut spec = service(0, "job", 1).spec;
+        spec.mode = Mode::GlobalJob;
+        spec.task.restart.condition = RestartCondition::OnFailure;
+        let job = world
+            .ask(|draft| create_service(draft, spec.clone()))
+            .unwrap();
+        let read = version::<Service>(&world, job);
+        let rerun =
+            |draft: &mut Draft| update_service(draft, job, read, spec.clone(), Rollback::None);
+        world.ask(rerun).unwrap();
+        assert_eq!(world.refusal(rerun).0, CommandErrorKind::OutOfSequence);
     }
 
     fn world_with_automatic_port() -> World {
