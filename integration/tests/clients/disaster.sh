@@ -1,14 +1,13 @@
 # Runs in two labs, which share only the files of an S3 server: a cluster that is backed up, and then new machines.
 source "$(dirname "$0")/prelude.sh"
 need restic
+source "$HERE/s3.sh"
 
 address=$(outside_address)
-repository=s3:http://$address:8333/backups
-printf '%s\n' AWS_ACCESS_KEY_ID=operator7 AWS_SECRET_ACCESS_KEY=swordfish >keys
+repository=s3:http://$address:8340/backups
 echo sesame >password
-nsenter --net="/run/netns/$LAB-client" env $(<keys) ./weed mini -dir="$(realpath store)" -ip=127.0.0.1 -ip.bind=0.0.0.0 -admin.ui=false -webdav=false &>weed.log &
-server=$!
-eventually outside curl -sS --noproxy '*' "http://$address:8333/"
+serve_s3 8340
+eventually outside curl -sS --noproxy '*' "http://$address:8340/"
 
 if netctl node ls &>/dev/null; then
     netctl node update --label-add disk=fast n2 >/dev/null
@@ -50,4 +49,4 @@ else
     netctl backup now >&2
 fi
 refuses '' grep -l 'sesame\|swordfish' n?*.log
-kill -KILL $server
+stop_s3

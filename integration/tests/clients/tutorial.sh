@@ -1,6 +1,7 @@
 # The commands of docs/tutorial.md. examples/https gets its certificates from Debian's pebble, and keeps them through a drain.
 source "$(dirname "$0")/prelude.sh"
 need openssl restic
+source "$HERE/s3.sh"
 source "$HERE/packages.sh"
 TOOLS=$TOOLS/pebble
 install_once from_debian pebble usr/bin/pebble usr/bin/pebble-challtestsrv
@@ -28,12 +29,11 @@ services:
   docs: {image: "web:1", stop_signal: KILL, command: "sh -c 'echo docs >index.html; exec httpd -f'"}
 END
 
-printf '%s\n' AWS_ACCESS_KEY_ID=operator7 AWS_SECRET_ACCESS_KEY=swordfish >keys
 mkdir store
-nsenter --net="/run/netns/$LAB-client" env $(<keys) ./weed mini -dir=store -ip=127.0.0.1 -ip.bind=0.0.0.0 -admin.ui=false -webdav=false &>weed.log &
+serve_s3 8350
 
 # The reader's values, which are the first block.
-N1=n1 N2=n2 N3=n3 PACKAGE=$(echo v1/*) REPOSITORY=s3:http://$ca:8333/backups CREDENTIALS=keys PASSWORD_FILE=password
+N1=n1 N2=n2 N3=n3 PACKAGE=$(echo v1/*) REPOSITORY=s3:http://$ca:8350/backups CREDENTIALS=keys PASSWORD_FILE=password
 export DOMAIN=example.test COMPOSE_FILE=$HERE/../../../examples/https/compose.yaml:test.yaml
 awk '/^```$/ { file = "" } file { print >file } /^```sh$/ { file = "block" ++count }' "$HERE/../../../docs/tutorial.md"
 prints 'block1 block2 block3 block4 block5 block6' echo block*
@@ -55,3 +55,4 @@ prints "$before" certificate
 source block5 >&2
 source block6 >&2
 grep -qr blog.example.test $(find . -path '*/volumes/rehearsal/_data') /dev/null
+stop_s3
