@@ -27,11 +27,27 @@ fn jobs_run_on_schedule_and_tasks_are_rebalanced() -> Result<()> {
 }
 
 #[test]
-fn backups_restore_and_no_failure_counts_as_one() -> Result<()> {
+fn backups_restore_files_with_their_owners_and_wait_for_jobs() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    run_in_lab(cluster("backups")?, "backups")
+    run_in_lab(cluster("restores")?, "backups/restores")
+}
+
+#[test]
+fn no_failure_counts_as_a_backup() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    run_in_lab(cluster("failures")?, "backups/failures")
+}
+
+#[test]
+fn only_a_complete_dump_counts_and_is_loaded() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    run_in_lab(cluster("dumps")?, "backups/dumps")
 }
 
 #[test]
