@@ -31,26 +31,7 @@ pub(in crate::run) async fn upgrade(
 ) -> Result<(), Failure> {
     let (packages, nodes) = (Package::open_all(&args.packages)?, client.nodes().await?);
     let target = packages.first().expect("the argument is required");
-    if nodes
-        .iter()
-        .all(|it| numbers(&it.engine_version) > numbers(target.release()))
-    {
-        return Err(Failure::Over(format!(
-            "no node runs {} any more, so it may not read the cluster's data: only a backup leads back",
-            target.release()
-        )));
-    }
-    if let Some((node, next)) = nodes.iter().find_map(|node| {
-        Some((
-            node,
-            skipped_release(&node.engine_version, target.release())?,
-        ))
-    }) {
-        return Err(Failure::Over(format!(
-            "{} runs {}, and a cluster mixes only with the release before: upgrade to {next} first",
-            node.name, node.engine_version
-        )));
-    }
+    check_release(&nodes, target.release())?;
     let steps = all(
         nodes.into_iter().map(|it| Step::new(it, args, &packages)),
         "no node was changed",
@@ -131,6 +112,29 @@ pub(in crate::run) async fn upgrade(
         ))),
         None => say(&[format!("All nodes run {}.", target.version)], out),
     }
+}
+
+/// Refuses a release that cannot join these nodes: one before theirs, or one that skips a release.
+fn check_release(nodes: &[Node], release: &str) -> Result<(), Failure> {
+    if nodes
+        .iter()
+        .all(|it| numbers(&it.engine_version) > numbers(release))
+    {
+        return Err(Failure::Over(format!(
+            "no node runs {} any more, so it may not read the cluster's data: only a backup leads back",
+            release
+        )));
+    }
+    if let Some((node, next)) = nodes
+        .iter()
+        .find_map(|node| Some((node, skipped_release(&node.engine_version, release)?)))
+    {
+        return Err(Failure::Over(format!(
+            "{} runs {}, and a cluster mixes only with the release before: upgrade to {next} first",
+            node.name, node.engine_version
+        )));
+    }
+    Ok(())
 }
 
 /// The release after `present`, if an upgrade to `target` would skip it.
