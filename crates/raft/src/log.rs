@@ -94,17 +94,18 @@ pub enum ProposeError {
 pub struct Fault(#[source] Box<dyn std::error::Error + Send + Sync>);
 
 impl Log {
-    /// Proposes a transaction on the leader. Returns the events once the transaction is committed and applied here.
+    /// Proposes a decision of the leader, without the fields that the cluster's format lacks. Returns the events once the
+    /// transaction is committed and applied here.
     ///
     /// # Errors
     /// When the transaction conflicts with the state, another manager is the leader, or there is no quorum for 3 s.
     pub async fn propose(&self, transaction: Transaction) -> Result<Arc<[Event]>, ProposeError> {
-        within_timeout(self.queue(transaction)).await
+        within_timeout(self.queue(self.fit(transaction, Unknown::Drop)?)).await
     }
 
-    /// [`propose`](Self::propose) without a timeout.
-    async fn queue(&self, transaction: Transaction) -> Result<Arc<[Event]>, ProposeError> {
-        let mut transaction = self.fit(transaction, Unknown::Drop)?;
+    /// Commits a transaction as it is, without a timeout. The manager that has made the transaction has fitted it to the
+    /// format. This one must not: after a restart it may lead before it has applied the entry that raises the format.
+    async fn queue(&self, mut transaction: Transaction) -> Result<Arc<[Event]>, ProposeError> {
         if let Some(leader) = self.other_leader().await? {
             return Err(Unavailable::NotLeader { leader }.into());
         }

@@ -7,7 +7,7 @@ use openraft::raft::{
 };
 use tokio::time::Instant;
 
-use super::Log;
+use super::{Log, within_timeout};
 use crate::wire::{
     self, AppendAnswer, Envelope, Request, SnapshotAnswer, SnapshotFault, Types, VoteAnswer,
 };
@@ -45,7 +45,8 @@ impl Log {
             Request::ReadIndex => wire::encode(format, name, &self.read_index_here().await),
             Request::Propose(transaction) => {
                 let transaction = transaction.at(self.clock.now());
-                wire::encode(format, name, &self.propose(transaction).await.map(drop))
+                let committed = within_timeout(self.queue(transaction)).await;
+                wire::encode(format, name, &committed.map(drop))
             }
             Request::Presence => {
                 let leads = self.leadership.borrow().is_leader();
