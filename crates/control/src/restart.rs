@@ -60,7 +60,9 @@ impl Restarts {
                         let mut next = new.task(draft, slot);
                         next.desired = TaskState::Ready;
                         // The update has yet to see a task of its spec run.
-                        let last = draft.tasks_in(id, slot).max_by_key(|it| it.age());
+                        // The generation comes first, because the leader's clock may have gone back.
+                        let tasks = draft.tasks_in(id, slot);
+                        let last = tasks.max_by_key(|task| (task.generation, task.age()));
                         let untried = last.filter(|it| {
                             it.status.running.is_none() && !it.status.has_ended_by_itself()
                         });
