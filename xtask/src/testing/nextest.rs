@@ -1,6 +1,7 @@
 //! Runs tests by cargo-nextest, on the schedule of `.config/nextest.toml`.
 //!
-//! Only the simulations need optimised code. A second nextest compiles and runs them while the other tests run.
+//! Only the simulations need optimised code. They are compiled while the other tests run, and a second nextest runs them
+//! afterwards: beside the labs, they would take several times as long.
 
 use std::fs::{self, File};
 use std::num::NonZero;
@@ -65,13 +66,14 @@ pub(super) fn run(
     let pool = Pool::start(workspace)?;
     let others = Run::start(workspace, nextest.env(pool::VARIABLE, &pool.name), profile)?;
     let log = workspace.target().join("nextest/simulations.log");
-    let simulations = has_simulations.then(|| simulate(workspace, request, &selected, &log));
+    let build = has_simulations.then(|| build_simulations(workspace, request, &log));
     let (cases, pool) = (others.finish(), pool.finish());
-    let simulated = simulations.map_or(Ok(Vec::new()), |run| {
-        say("test: waiting for the simulations");
-        let cases = run.and_then(Run::finish);
-        say(&fs::read_to_string(&log).unwrap_or_default());
-        cases
+    let simulated = build.map_or(Ok(Vec::new()), |build| {
+        say("test: waiting for the build of the simulations");
+        // After a failure the run builds them again, and shows the errors.
+        build?.wait().context("wait for cargo-nextest")?;
+        let mut nextest = simulation_run(workspace, request, &selected);
+        Run::start(workspace, &mut nextest, "simulations")?.finish()
     });
     let leftovers = pool.err().map(|error| Case::failure(&format!("{error:#}")));
     Ok(cases?
@@ -81,16 +83,22 @@ pub(super) fn run(
         .collect())
 }
 
-/// Starts the build and the run of the simulations, with their output in `log`.
-fn simulate(workspace: &Workspace, request: &Request, selected: &str, log: &Path) -> Result<Run> {
+/// Starts the build of the simulations, with its output in `log`.
+fn build_simulations(workspace: &Workspace, request: &Request, log: &Path) -> Result<Child> {
     let log = File::create(log).with_context(|| format!("create {}", log.display()))?;
-    let mut nextest = nextest(cargo(workspace.root()), request, selected);
-    nextest
-        .args(["--workspace", "--cargo-profile=test"])
-        .args(SIMULATIONS.1.map(|it| format!("--test={it}")))
+    let mut build = simulation_run(workspace, request, "all()");
+    build
+        .arg("--no-run")
         .stdout(log.try_clone().context("duplicate the log")?)
         .stderr(log);
-    Run::start(workspace, &mut nextest, "simulations")
+    build.spawn().context("start cargo-nextest")
+}
+
+fn simulation_run(workspace: &Workspace, request: &Request, selected: &str) -> Command {
+    let mut run = nextest(cargo(workspace.root()), request, selected);
+    run.args(["--workspace", "--cargo-profile=test"])
+        .args(SIMULATIONS.1.map(|program| format!("--test={program}")));
+    run
 }
 
 fn has_simulations(suites: &[Suite], request: &Request) -> Result<bool> {
