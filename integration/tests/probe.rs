@@ -69,11 +69,20 @@ const BACK: [[&str; 3]; 2] = [
 ];
 
 /// The demo with its backends on n2 only, and a choice of how VIPs are translated.
-fn up(name: &str, setup: (Family, &str, bool)) -> Result<Lab> {
+fn up(prefix: &str, setup: (Family, &str, bool)) -> Result<Lab> {
+    named(&Spec::unique_name(prefix), setup)
+}
+
+/// The [shared](Lab::shared) lab with the default settings.
+fn shared() -> Result<Lab> {
+    Lab::shared("probe", |name| named(name, (Family::V4, "auto", true)))
+}
+
+fn named(name: &str, setup: (Family, &str, bool)) -> Result<Lab> {
     let (vtep, carrier, socket_lb) = setup;
     let spec = Spec {
         vtep,
-        ..Spec::new(&Spec::unique_name(name), 2).with_carriers(&[carrier, carrier])
+        ..Spec::new(name, 2).with_carriers(&[carrier, carrier])
     };
     let mut lab = Lab::up(spec)?;
     lab.add_task("web-1", "n2")?;
@@ -212,7 +221,7 @@ fn probe_without_a_packet_is_reported() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = up("stays", (Family::V4, "auto", true))?;
+    let lab = shared()?;
     for target in ["web:80", "web-1:8080"] {
         let own = send(&lab, &["n1", "n2"], &["web-1", target])?;
         let probe = &own["Probe"];
@@ -221,7 +230,7 @@ fn probe_without_a_packet_is_reported() -> Result<()> {
         ensure!(probe["Stayed"] == true, "{own:#}");
         ensure!(probe["Differences"] == serde_json::json!([]), "{own:#}");
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -229,7 +238,7 @@ fn node_can_probe_published_ports() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = up("port", (Family::V4, "auto", true))?;
+    let lab = shared()?;
     let underlay = lab.underlay();
     let all = ["n1", "n2"];
     for (target, protocol) in [(HTTP_PORT, "tcp"), (UDP_PORT, "udp")] {
@@ -260,7 +269,7 @@ fn node_can_probe_published_ports() -> Result<()> {
             "{mesh:#}"
         );
     }
-    lab.down()
+    lab.release()
 }
 
 #[test]
@@ -268,7 +277,7 @@ fn impossible_probes_are_rejected() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = up("unsent", (Family::V4, "auto", true))?;
+    let lab = shared()?;
     let error = |nodes: &[&str], args: &[&str]| -> Result<String> {
         let output = netctl(&lab, nodes, args)?;
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -307,5 +316,5 @@ fn impossible_probes_are_rejected() -> Result<()> {
     let text = String::from_utf8(text)?;
     ensure!(text.contains("what n2 did is not known"), "{text}");
     ensure!(text.contains("is closed again after"), "{text}");
-    lab.down()
+    lab.release()
 }
