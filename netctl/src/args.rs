@@ -369,13 +369,32 @@ pub(crate) enum KeyVerb {
 /// Subcommands for published ports.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PortVerb {
-    /// List published ports
+    /// List published ports; on a manager also the rules of numbers that no service publishes
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
         filter: port::Filter,
         #[command(flatten)]
         list: ListArgs,
+    },
+    /// Set the rule of a published number; it outlives deploys and services
+    #[command(group = clap::ArgGroup::new("rule").required(true).multiple(true))]
+    Restrict {
+        /// The published number: 8080, or 53/udp
+        #[arg(value_name = "PORT", value_parser = value::port_number)]
+        port: (u16, api::Protocol),
+        /// The only clients that may connect, in place of the present ones: 192.0.2.0/24,2001:db8::/32, or any
+        #[arg(long, value_name = "PREFIX", value_delimiter = ',', group = "rule")]
+        from: Vec<String>,
+        /// The limit of each client's new connections: 100/s, 10/m, or none
+        #[arg(long, value_name = "RATE", group = "rule")]
+        rate: Option<String>,
+    },
+    /// Remove the rule of a published number; the labels of its service stay
+    Open {
+        /// The published number: 8080, or 53/udp
+        #[arg(value_name = "PORT", value_parser = value::port_number)]
+        port: (u16, api::Protocol),
     },
 }
 

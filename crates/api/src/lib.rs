@@ -95,7 +95,7 @@ pub use network::{Network, NetworkDetail, NetworkSettings};
 pub use operations::{NodeApi, Pending, SharedApi};
 pub use overview::*;
 pub use policy::*;
-pub use port::{Port, PortMode};
+pub use port::{Port, PortMode, PortRuleChange};
 pub use probe::{Probe, ProbeAnswer, ProbeSent, ProbeWait, Sighting, SightingKind, Watched};
 pub use protocol::Protocol;
 pub use resource::{DataKind, Resource};

@@ -56,8 +56,8 @@ pub use crate::{
     RebalanceReport, RebalanceRequest, RestoredCluster, VolumeRestore,
 };
 pub use crate::{
-    Catalog, CatalogChange, CatalogQuery, HoldRequest, Stack, StackHistory, StackHold, StackReport,
-    StackStep, Token, TokenSecret, TokenSpec, VolumeNames,
+    Catalog, CatalogChange, CatalogQuery, HoldRequest, PortRuleChange, Stack, StackHistory,
+    StackHold, StackReport, StackStep, Token, TokenSecret, TokenSpec, VolumeNames,
 };
 pub use crate::{History, HistoryQuery, NodeMetrics, NodeWork, Overview, ServiceUsage, TaskUsage};
 
@@ -237,11 +237,11 @@ macro_rules! operations {
         fn apply_stack(path name: &'a str, large_json step: &'a StackStep) -> json StackReport = POST "/stacks/{name}/apply" Slow;
         /// Takes, renews or ends the hold that keeps other deploys of a stack out.
         fn hold_stack(path name: &'a str, json request: &'a HoldRequest) -> json StackHold = POST "/stacks/{name}/hold" Usual;
-        /// The holder of a stack, and the effect of a rollback.
+        /// The holder of a stack, its releases, and the effect of a rollback.
         fn stack_history(path name: &'a str, option values: bool) -> json StackHistory = GET "/stacks/{name}/history" Slow;
-        /// Restores a stack as it was before its last deploy; 409 without a previous revision. With `force` also over the
-        /// changes of other clients.
-        fn roll_back_stack(path name: &'a str, option hold: Option<String>, option force: bool) -> json StackReport
+        /// Restores the release `to`, or else the newest good one before the running one; 409 if there is none. With `force` also
+        /// to other files, and in part.
+        fn roll_back_stack(path name: &'a str, option hold: Option<String>, option force: bool, option to: Option<u64>) -> json StackReport
             = POST "/stacks/{name}/rollback" Slow;
         /// Removes a stack but for its volumes, and returns when its tasks and networks are gone.
         fn remove_stack(path name: &'a str) -> json StackReport = POST "/stacks/{name}/remove" Long;
@@ -263,6 +263,8 @@ macro_rules! operations {
         fn update_address(path name: &'a str, json update: &'a AddressUpdate) -> json FloatingAddress = POST "/addresses/{name}/update" Slow;
         /// Removes a floating address, and waits for the hook of its holder.
         fn remove_address(path name: &'a str) -> json Accepted = POST "/addresses/{name}/remove" Slow;
+        /// Changes the clients or the rate of a published number.
+        fn change_port_rule(json change: &'a PortRuleChange) -> json Accepted = POST "/ports/rule" Usual;
         /// The clients that published ports ignore.
         fn blocks() -> json Vec<Block> = GET "/blocks" Usual;
         /// Blocks clients, and ends their connections.

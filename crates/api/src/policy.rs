@@ -11,6 +11,8 @@ use crate::Timestamp;
 
 /// The label of a service, or option of a network, with the clients that may connect.
 pub const ALLOW_FROM: &str = "netd.allow.from";
+/// The labels that a request removes only by the value `any`.
+pub const RESTRICTING_LABELS: [&str; 4] = model::spec::policy::RESTRICTING;
 /// The label of a service with the destinations outside that it may reach.
 pub const ALLOW_TO: &str = "netd.allow.to";
 /// The label of a service that is `enforce` or `audit`.

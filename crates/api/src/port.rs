@@ -9,6 +9,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::Protocol;
 
+/// A change of the rule of a published number, which need not be in use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub struct PortRuleChange {
+    /// What the client dials.
+    pub port: u16,
+    /// The protocol.
+    pub protocol: Protocol,
+    /// The only clients that may connect, or `any`; empty to keep the present ones.
+    #[serde(default)]
+    pub from: Vec<String>,
+    /// A rate such as `100/s`, or `none`; `null` to keep the present one.
+    #[serde(default)]
+    pub rate: Option<String>,
+}
+
 /// A published port: open on nodes' own addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -18,7 +34,7 @@ pub struct Port {
     pub id: String,
     /// The service's name; a service may have several ports.
     pub name: String,
-    /// The service's name.
+    /// The service's name; empty for a rule whose number no service publishes.
     pub service: String,
     /// What the client dials.
     pub port: u16,

@@ -14,7 +14,7 @@ pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 pub const ADDRESSES_LABEL: &str = model::spec::ServiceSpec::ADDRESSES;
 /// The label of a service whose file was written for Compose.
 pub const COMPOSE_LABEL: &str = model::spec::ServiceSpec::COMPOSE;
-/// The label of a service that is tied to the node with its directories.
+/// The label with which a request states ties: see [`model::spec::ServiceSpec::DATA_DIRS`].
 pub const DATA_DIRS_LABEL: &str = model::spec::ServiceSpec::DATA_DIRS;
 /// The label with the constraints that a takeover has added, and that deploys keep.
 pub const ADDED_CONSTRAINTS_LABEL: &str = model::spec::ServiceSpec::ADDED_CONSTRAINTS;
@@ -58,7 +58,7 @@ pub struct StackStep {
     pub rerun: Vec<String>,
     /// Whether objects of the stack that `spec` lacks are removed. Volumes never are.
     pub prune: bool,
-    /// Whether the deploy is complete: unused versions of secrets and configs are removed, and the next deploy starts a revision.
+    /// Whether the deploy is complete: unused versions of secrets and configs are removed, and the next deploy starts a release.
     pub finish: bool,
     /// Whether this step applies the last services. If they then run, the deploy counts as complete without `finish`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -84,7 +84,7 @@ pub enum HoldRequest {
         holder: String,
         /// Whether the hold of another client ends.
         force: bool,
-        /// Whether the client may give directories other files. A rollback of that needs `force`.
+        /// Whether the client may give directories other files, as if all its services had `force_data`.
         #[serde(default)]
         force_data: bool,
     },
@@ -115,15 +115,74 @@ pub struct StackHistory {
     pub holder: Option<String>,
     /// The time at which that has begun.
     pub held_since: Option<Timestamp>,
-    /// Whether the last deploy or rollback has changed something and not finished.
+    /// Whether the last deploy or rollback has no good outcome.
     pub is_unfinished: bool,
-    /// Services and networks that other clients have changed since. A rollback then needs `force`.
+    /// The services that other clients have changed since. A rollback then restores the newest good release.
     pub changed_by_others: Vec<String>,
-    /// The effect of a rollback; `null` without a previous revision.
+    /// The effect of a rollback; `null` without a release to restore.
     pub rollback: Option<StackReport>,
-    /// The constraints for the nodes on which removed services have left directories, by their paths.
+    /// The constraints for the nodes of `ties`, by their paths.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub directories: BTreeMap<String, String>,
+    /// Its releases, the oldest first.
+    #[serde(default)]
+    pub releases: Vec<StackRelease>,
+    /// The directories that its present and removed services have on single nodes; `null` from a manager of release 0.10.0.
+    #[serde(default)]
+    pub ties: Option<Vec<Tie>>,
+}
+
+/// The result of one deploy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct StackRelease {
+    /// From 1.
+    pub number: u64,
+    /// The start of its deploy.
+    pub time: Timestamp,
+    /// The client that has deployed it.
+    pub author: String,
+    /// The images by the names of their services.
+    pub images: BTreeMap<String, String>,
+    /// Its state.
+    pub outcome: ReleaseOutcome,
+    /// Why it has failed; empty otherwise.
+    pub reason: String,
+    /// Whether the last deploy has made it, or the last rollback has restored it.
+    pub is_current: bool,
+}
+
+words! {
+    /// The state of a release.
+    ReleaseOutcome {
+        /// Its deploy is under way, or its tasks have not settled.
+        #[default]
+        Deploying "deploying",
+        /// All of it has run.
+        Good "good",
+        /// A task, job or update has failed, or the deploy was refused.
+        Failed "failed",
+        /// Its deploy was interrupted, or the next one has come first.
+        Unfinished "unfinished",
+        /// It was good, and a rollback has gone to an earlier release.
+        Undone "undone",
+    }
+}
+
+/// A directory of one node. While a service mounts it, the service's tasks run on that node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Tie {
+    /// The name of the service; empty if it is not known.
+    pub service: String,
+    /// The path on the node.
+    pub source: String,
+    /// The path in the tasks.
+    pub target: String,
+    /// The host name of the node.
+    pub node: String,
+    /// Whether that node is down, drained or removed.
+    pub is_absent: bool,
 }
 
 /// The effect of a step, a rollback or a removal.
@@ -142,6 +201,9 @@ pub struct StackReport {
     /// whatever is pushed meanwhile.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub images: BTreeMap<String, String>,
+    /// The number of the release that a rollback restores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub release: Option<u64>,
 }
 
 /// A change of one object.
@@ -223,7 +285,7 @@ pub struct Stack {
     pub running: u64,
     /// Number of its tasks that are to run.
     pub desired: u64,
-    /// Whether managers have a previous revision.
+    /// Whether managers have a release to return to.
     pub can_roll_back: bool,
     /// Its jobs whose last run has failed.
     #[serde(default)]

@@ -48,7 +48,7 @@ impl Project {
             secrets: BTreeMap::new(),
             configs: BTreeMap::new(),
             deployment: Deployment::default(),
-            is_tied: false,
+            tie: directories::StatedTie::default(),
             has_input: false,
         };
         let result = lowering.run();
@@ -73,9 +73,8 @@ struct Lowering<'a> {
     secrets: BTreeMap<String, DataSpec>,
     configs: BTreeMap<String, DataSpec>,
     deployment: Deployment,
-    /// Whether the service that is being lowered has a directory of its node.
-    is_tied: bool,
-    /// Whether it has such a directory that does not seem to be for data.
+    tie: directories::StatedTie,
+    /// Whether the service that is being lowered has a directory of its node that does not seem to be for data.
     has_input: bool,
 }
 

@@ -180,19 +180,9 @@ pub enum Cause {
         /// The source.
         path: String,
     },
-    /// A constraint would take a service away from its directory.
+    /// An empty directory would replace the volume that an earlier deploy has made of it.
     #[error(
-        "the stack has {path} on another node: constrain the service with {tie}, or copy the files and use --force-data"
-    )]
-    OtherNode {
-        /// The source.
-        path: String,
-        /// The constraint of the deployed services.
-        tie: String,
-    },
-    /// Probably the files are deployed from another checkout.
-    #[error(
-        "the service has its data in {earlier}, not in {path}: deploy from there, or confirm with --force-data"
+        "the service has its data in {earlier}, not in {path}: use --data-dirs volume, or confirm with --force-data"
     )]
     OtherDirectory {
         /// The source in the file.

@@ -13,8 +13,8 @@ pub struct Site {
     pub is_only_node: bool,
     /// The user's choice.
     pub data_directories: Option<DataDirectories>,
-    /// The constraints for the nodes of directories without a tie, by their paths: those of removed services, or of another client.
-    pub left: BTreeMap<String, String>,
+    /// The directories that the stack's present and removed services have on single nodes.
+    pub ties: Vec<api::Tie>,
     /// Whether the data of a directory may get another place, and leave its files behind.
     pub is_forced: bool,
     /// The stack's services by their names. Those that are deployed keep the meaning that they have.

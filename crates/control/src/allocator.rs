@@ -175,6 +175,9 @@ impl Allocator {
             | Kind::Volume
             | Kind::ApiToken
             | Kind::StackHistory
+            | Kind::SavedRevision
+            | Kind::PortRule
+            | Kind::LeftTies
             | Kind::Edge
             | Kind::NodeContainers
             | Kind::NodeVolumes

@@ -93,6 +93,9 @@ impl Assignment {
                 | Object::Config(_) => return None,
                 Object::ApiToken(_)
                 | Object::StackHistory(_)
+                | Object::SavedRevision(_)
+                | Object::PortRule(_)
+                | Object::LeftTies(_)
                 | Object::NodeContainers(_)
                 | Object::NodeVolumes(_)
                 | Object::TaskEndings(_) => {}

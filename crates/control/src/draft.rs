@@ -9,7 +9,7 @@ use formats::Format;
 use model::Id;
 
 use crate::ca::UnlockKey;
-use crate::object::{Kind, Object, Stored, Task};
+use crate::object::{Kind, Object, StackHistory, Stored, Task};
 use crate::state::{Change, State, Transaction};
 use crate::time::Time;
 
@@ -122,6 +122,15 @@ impl Draft {
         self.replace((T::KIND, id), None);
     }
 
+    /// The history of a stack, or a new one. The caller puts it.
+    pub(crate) fn history_of(&mut self, stack: &str) -> StackHistory {
+        let known = self.named::<StackHistory>(stack).cloned();
+        known.map_or_else(
+            || StackHistory::new(self.new_id(), stack),
+            Arc::unwrap_or_clone,
+        )
+    }
+
     /// The state before this decision.
     pub(crate) const fn base(&self) -> &State {
         &self.base
@@ -155,8 +164,11 @@ impl Draft {
             }
         };
         let mut changes: Vec<_> = self.changes.into_iter().filter_map(change).collect();
-        // A stack may replace a service by another one with its name.
-        changes.sort_by_key(|it| !matches!(it, Change::Remove(Kind::Service, ..)));
+        // A new object may take the name of one that is removed.
+        changes.sort_by_key(|change| {
+            let freed = [Kind::Service, Kind::PortRule, Kind::LeftTies];
+            !matches!(change, Change::Remove(kind, ..) if freed.contains(kind))
+        });
         (!changes.is_empty() || self.format.is_some()).then_some(Transaction {
             id,
             time: self.time,

@@ -27,7 +27,7 @@ use crate::time::Time;
 use crate::timers::Timers;
 use crate::updater::Updater;
 use crate::upgrade;
-use crate::{backups, runs};
+use crate::{backups, format9, releases, runs};
 
 /// The decisions of one leader during its term. A new leader starts with a new value, which checks the whole state
 /// once, and so does a leader after a refused transaction.
@@ -49,6 +49,10 @@ pub struct Leader {
     runs: Timers,
     /// The next backups, by the identifier of the cluster or a volume.
     backups: Timers,
+    /// The times at which releases count as settled, by the identifiers of their histories.
+    releases: Timers,
+    /// Whether this leader has migrated the data of format 9.
+    has_migrated: bool,
     /// Remaining transactions of a large decision.
     rest: VecDeque<Transaction>,
 }
@@ -72,6 +76,8 @@ impl Leader {
             rebalancer: Rebalancer::default(),
             runs: Timers::default(),
             backups: Timers::default(),
+            releases: Timers::default(),
+            has_migrated: false,
             rest: VecDeque::new(),
         }
     }
@@ -149,6 +155,9 @@ impl Leader {
         let changed = std::mem::take(&mut self.changed);
         let mut draft = Draft::with_changes(state, (now, random), changed);
         rewind::decide(&mut draft);
+        if state.has_format_10() && !std::mem::replace(&mut self.has_migrated, true) {
+            format9::migrate_ties(&mut draft);
+        }
         self.nodes.decide(&mut draft);
         upgrade::decide(&mut draft);
         ca_rotation::decide(&mut draft);
@@ -170,6 +179,7 @@ impl Leader {
             self.allocator.give_own_ports(&mut draft, task);
         }
         crate::endings::decide(&mut draft);
+        releases::decide(&mut draft, &mut self.releases);
         self.reaper.decide(&mut draft);
         ownership::grant(&mut draft);
         self.host_services.decide(&mut draft);
@@ -189,6 +199,7 @@ impl Leader {
             self.rebalancer.due(),
             self.runs.due(),
             self.backups.due(),
+            self.releases.due(),
         ];
         due.into_iter().flatten().min()
     }

@@ -17,12 +17,14 @@ mod assignment;
 pub mod backups;
 pub mod ca;
 mod ca_rotation;
+mod change;
 pub mod command;
 mod draft;
 mod encoded;
 mod encryption;
 mod endings;
 mod enforcer;
+mod format9;
 mod host_services;
 mod hosts;
 mod keys;
@@ -36,9 +38,11 @@ mod ownership;
 mod parts;
 mod reaper;
 mod rebalancer;
+mod releases;
 mod replacement;
 mod reports;
 mod restart;
+mod restrictions;
 mod rewind;
 mod roles;
 mod runs;
@@ -60,6 +64,7 @@ pub use api_socket::{API_LABEL, has_api_socket};
 pub use assignment::{Assignment, Difference};
 pub use draft::Draft;
 pub use encryption::{EncryptingNode, Encryption};
+pub use format9::left_ties_of_format_9;
 pub use keys::{GossipKey, GossipKeyRing};
 pub use leader::Leader;
 pub use model::spec::unnamed_volume;
@@ -68,15 +73,18 @@ pub use nodes::{Faults, GossipState};
 pub use object::{
     ApiToken, Arrival, Attachment, BackupRecord, BackupSettings, Backups, BadGenericResource,
     Cluster, Config, Description, Edge, EndedRun, Endpoint, FloatingAddress, GenericResources,
-    GoodBackup, Kind, LoadState, Manager, Meta, Move, MoveFailure, MoveProgress, MoveState,
-    Network, Node, NodeContainers, NodeCopy, NodeState, NodeStatus, NodeVolumes, Object, Origin,
-    Published, Reachability, Rebalance, RemovedService, Revision, Runs, STACK_LABEL, Secret,
-    Service, Slot, StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored, Table,
-    Task, TaskEndings, TaskMove, TaskState, TaskStatus, TokenRole, TunnelEnd, UnnamedVolumes,
-    Update, UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
+    GoodBackup, Kind, LeftTies, LoadState, Manager, Meta, Move, MoveFailure, MoveProgress,
+    MoveState, Network, Node, NodeContainers, NodeCopy, NodeState, NodeStatus, NodeVolumes, Object,
+    Origin, Outcome, PortRule, Published, Reachability, Rebalance, Release, RemovedService,
+    Revision, Runs, STACK_LABEL, SavedRevision, Secret, Service, Slot, StackHistory, StackHold,
+    StandaloneContainer, StandalonePort, Stored, Table, Task, TaskEndings, TaskMove, TaskState,
+    TaskStatus, Tie, TokenRole, TunnelEnd, UnnamedVolumes, Update, UpdateState, Vip, Volume,
+    VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
 };
 pub use rebalancer::{RebalancePlan, Unmovable};
+pub use releases::verdict::has_job_failed;
 pub use replacement::{awaits_move, is_outdated, restarts_process};
+pub use restrictions::ports::{Limits, Number, port_rules};
 pub use roles::{Step, next_step};
 pub use schedule::{BadSchedule, Schedule};
 pub use scheduler::meets;

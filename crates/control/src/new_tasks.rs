@@ -71,4 +71,5 @@ pub fn takes_task(node: &Node, service: &Service) -> bool {
 pub(crate) fn is_meant_for(node: &Node, service: &Service) -> bool {
     node.spec.availability == Availability::Active
         && meets(node, &service.spec.task.placement.constraints)
+        && service.may_run_on(node)
 }

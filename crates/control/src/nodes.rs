@@ -14,7 +14,7 @@ use model::spec::ClusterSpec;
 use crate::draft::Draft;
 use crate::object::{Description, Kind, Node, NodeState, Origin, Reachability};
 use crate::time::Time;
-use crate::volumes::directories::follow_rename;
+use crate::volumes::ties::follow_rename;
 
 /// Time without a heartbeat after which gossip decides that a node is dead.
 const GOSSIP_TIMEOUT: Duration = Duration::from_millis(1500);

@@ -5,11 +5,14 @@ mod edge;
 mod generic;
 mod network;
 mod node;
+mod port_rule;
+mod release;
 mod report;
 mod service;
 mod stack;
 mod standalone;
 mod task;
+mod tie;
 mod token;
 mod volume;
 
@@ -27,15 +30,18 @@ pub use edge::{Edge, FloatingAddress};
 pub use generic::{BadGenericResource, GenericResources};
 pub use network::Network;
 pub use node::{Description, Manager, Node, NodeState, NodeStatus, Origin, Reachability};
+pub use port_rule::PortRule;
+pub use release::{Outcome, Release, Revision, SavedRevision, UnnamedVolumes};
 pub use report::TunnelEnd;
 pub use service::{
     EndedRun, Endpoint, Published, Rebalance, Runs, Service, TaskMove, Update, UpdateState, Vip,
 };
 pub(crate) use stack::PrunedService;
-pub use stack::{Revision, STACK_LABEL, StackHistory, StackHold, UnnamedVolumes, stack_of};
+pub use stack::{STACK_LABEL, StackHistory, StackHold, stack_of};
 pub use standalone::{NodeContainers, StandaloneContainer, StandalonePort};
 pub use task::{Attachment, Slot, Task, TaskEndings, TaskState, TaskStatus};
 pub(crate) use task::{is_placed, is_wanted};
+pub use tie::{LeftTies, Tie};
 pub use token::{ApiToken, TokenRole};
 pub use volume::{
     Arrival, Move, MoveFailure, MoveProgress, MoveState, NodeCopy, NodeVolumes, RemovedService,
@@ -215,7 +221,7 @@ objects! {
     Volume volumes "volume" |it| Some(&it.name);
     /// A token of API clients.
     ApiToken tokens "token" |it| Some(&it.name);
-    /// The previous revision of a stack.
+    /// The releases of a stack.
     StackHistory stacks "stack" |it| Some(&it.name);
     /// The standalone containers of a node.
     NodeContainers containers "list of containers" |_| None;
@@ -225,6 +231,12 @@ objects! {
     NodeVolumes inventories "list of volumes" |_| None;
     /// The failures and restarts of a service's tasks.
     TaskEndings endings "list of endings" |_| None;
+    /// The contents of a release.
+    SavedRevision revisions "revision" |_| None;
+    /// The restrictions of a number that no service publishes.
+    PortRule port_rules "rule of port" |rule| Some(&rule.name);
+    /// The directories of a removed service.
+    LeftTies left_ties "list of ties" |left| Some(&left.service);
 }
 
 impl Object {

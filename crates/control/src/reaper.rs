@@ -11,8 +11,8 @@ use crate::endings::ends_now;
 use crate::object::{
     Kind, Node, NodeContainers, NodeState, Service, Slot, StackHistory, Task, TaskState, stack_of,
 };
+use crate::releases::clear_history;
 use crate::time::Time;
-use crate::volumes::directories::clear_history;
 use crate::volumes::is_only_trace;
 
 /// Time after which the tasks of a node that is down count as lost.

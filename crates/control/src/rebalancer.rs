@@ -125,6 +125,7 @@ fn unmovable(state: &State, service: &Service) -> Option<Unmovable> {
     } else if data_mounts(&spec.task).next().is_some()
         || written_paths(&spec.task).next().is_some()
         || !service.unnamed_volumes.is_empty()
+        || !service.holding_ties().is_empty()
     {
         Some(Unmovable::Data)
     } else if spec

@@ -9,7 +9,7 @@ use crate::object::{Endpoint, Node, Published, Service, Task, TaskState, UpdateS
 use crate::scheduler::meets;
 use crate::state::State;
 use crate::volumes::claim::scopes;
-use crate::volumes::directories::has_one_writer;
+use crate::volumes::ties::has_one_writer;
 
 /// Whether a task has to be replaced to match the spec.
 #[must_use]

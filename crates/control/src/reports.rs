@@ -7,7 +7,7 @@ use model::Id;
 use crate::draft::Draft;
 use crate::object::{Task, TaskState, TaskStatus};
 use crate::time::Time;
-use crate::volumes::{directories, unnamed};
+use crate::volumes::{ties, unnamed};
 
 /// Maximum length of a message or an error in bytes; the rest is cut off.
 const MAX_TEXT: usize = 4096;
@@ -24,12 +24,13 @@ impl Reports {
             text.truncate(text.floor_char_boundary(MAX_TEXT));
         }
         // A node that has rebooted knows them no more.
-        if let Some(known) = self
-            .pending
-            .remove(&(task, node))
-            .filter(|_| status.unnamed_volumes.is_empty())
-        {
-            status.unnamed_volumes = known.unnamed_volumes;
+        if let Some(known) = self.pending.remove(&(task, node)) {
+            if status.unnamed_volumes.is_empty() {
+                status.unnamed_volumes = known.unnamed_volumes;
+            }
+            if status.directories.is_empty() {
+                status.directories = known.directories;
+            }
         }
         self.pending.insert((task, node), status);
     }
@@ -48,9 +49,7 @@ impl Reports {
                     task.status = merged(&task.status, reported, now)
                 });
             }
-            if is_newer && reported.state == TaskState::Running {
-                directories::note(draft, &task);
-            }
+            ties::note(draft, &task, &reported.directories);
             unnamed::note(draft, task.service, &reported.unnamed_volumes) || is_newer
         });
     }
@@ -72,6 +71,7 @@ fn merged(known: &TaskStatus, reported: &TaskStatus, now: Time) -> TaskStatus {
         },
         running: known.running.or(began),
         unnamed_volumes: Vec::new(),
+        directories: Vec::new(),
         ..reported.clone()
     }
 }

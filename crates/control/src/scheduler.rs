@@ -27,8 +27,8 @@ use crate::object::{
     Kind, Node, NodeState, Service, Task, TaskState, TaskStatus, Volume, is_placed, is_wanted,
 };
 use crate::state::State;
-use crate::volumes;
 use crate::volumes::claim::{Claim, claims, data_mounts};
+use crate::volumes::{self, ties};
 use failures::Failures;
 use node_info::NodeSet;
 use ranking::Ranking;
@@ -63,10 +63,13 @@ impl Scheduler {
             if let Some(reason) = predecessors
                 .reason_to_wait(draft, &task)
                 .or_else(|| volumes::awaited_restore(draft, &task))
+                .map(str::to_owned)
+                .or_else(|| ties::reason_to_wait(draft, &task))
             {
-                refuse(draft, &task, reason);
+                refuse(draft, &task, &reason);
                 continue;
             }
+            let task = ties::constrained(draft, &task).map_or(task, Arc::new);
             // Tasks with a fixed node come first.
             let key = (
                 task.node.is_none(),
@@ -318,6 +321,8 @@ pub(crate) fn node_for_all(
     is_allowed: impl Fn(Id) -> bool,
     arriving: &[(Id, Task)],
 ) -> Result<Id, String> {
+    let constrained = |task: &Task| ties::constrained(state, task).unwrap_or_else(|| task.clone());
+    let tasks = Vec::from_iter(tasks.iter().map(constrained));
     let mut hosts = NodeSet::of(state);
     let mut reasons = BTreeSet::new();
     let mut fitting = Vec::new();

@@ -8,9 +8,9 @@ use model::Id;
 use serde::{Deserialize, Serialize};
 
 use crate::object::{
-    ApiToken, Cluster, Config, Edge, Kind, Meta, Network, Node, NodeContainers, NodeVolumes,
-    Object, ObjectTables, Secret, Service, Slot, StackHistory, Stored, Table, Task, TaskEndings,
-    Volume,
+    ApiToken, Cluster, Config, Edge, Kind, LeftTies, Meta, Network, Node, NodeContainers,
+    NodeVolumes, Object, ObjectTables, PortRule, SavedRevision, Secret, Service, Slot,
+    StackHistory, Stored, Table, Task, TaskEndings, Volume,
 };
 use crate::time::Time;
 
@@ -127,6 +127,11 @@ impl State {
         self.format
     }
 
+    /// Whether the cluster can store ties, rules of ports and releases.
+    pub(crate) fn has_format_10(&self) -> bool {
+        self.format >= Format::new(10)
+    }
+
     /// Raises older data to [`Format::FLOOR`] outside of a log, for a restore or a forced new cluster.
     pub fn raise_to_floor(&mut self) {
         self.format = self.format.max(Format::FLOOR);
@@ -151,6 +156,9 @@ impl State {
             .chain(each(&self.tables.edges))
             .chain(each(&self.tables.inventories))
             .chain(each(&self.tables.endings))
+            .chain(each(&self.tables.revisions))
+            .chain(each(&self.tables.port_rules))
+            .chain(each(&self.tables.left_ties))
     }
 
     /// The cluster's settings, once it is created.
@@ -262,7 +270,7 @@ impl State {
     /// The value of [`Meta::same_spec_since`] after a change.
     fn same_spec_since(&self, before: Option<&Object>, after: &Object) -> u64 {
         // Managers of 0.10.0 lack the field, and all managers must have the same state.
-        let is_recorded = self.format >= Format::new(10);
+        let is_recorded = self.has_format_10();
         before
             .filter(|before| is_recorded && before.has_spec_of(after))
             .map_or(0, |before| *before.meta().versions_of_spec().start())
@@ -295,6 +303,9 @@ impl State {
             Kind::Edge => self.get(id).cloned().map(Edge::wrap),
             Kind::NodeVolumes => self.get(id).cloned().map(NodeVolumes::wrap),
             Kind::TaskEndings => self.get(id).cloned().map(TaskEndings::wrap),
+            Kind::SavedRevision => self.get(id).cloned().map(SavedRevision::wrap),
+            Kind::PortRule => self.get(id).cloned().map(PortRule::wrap),
+            Kind::LeftTies => self.get(id).cloned().map(LeftTies::wrap),
         }
     }
 
@@ -327,6 +338,9 @@ impl State {
             Object::Edge(_) => drop(self.tables.edges.remove(&id)),
             Object::NodeVolumes(_) => drop(self.tables.inventories.remove(&id)),
             Object::TaskEndings(_) => drop(self.tables.endings.remove(&id)),
+            Object::SavedRevision(_) => drop(self.tables.revisions.remove(&id)),
+            Object::PortRule(_) => drop(self.tables.port_rules.remove(&id)),
+            Object::LeftTies(_) => drop(self.tables.left_ties.remove(&id)),
             Object::Task(task) => {
                 self.tables.tasks.remove(&id);
                 self.tasks_of_services
@@ -357,6 +371,9 @@ impl State {
             Object::Edge(it) => drop(self.tables.edges.insert(id, it.clone())),
             Object::NodeVolumes(it) => drop(self.tables.inventories.insert(id, it.clone())),
             Object::TaskEndings(it) => drop(self.tables.endings.insert(id, it.clone())),
+            Object::SavedRevision(it) => drop(self.tables.revisions.insert(id, it.clone())),
+            Object::PortRule(it) => drop(self.tables.port_rules.insert(id, it.clone())),
+            Object::LeftTies(it) => drop(self.tables.left_ties.insert(id, it.clone())),
             Object::Task(task) => {
                 self.tables.tasks.insert(id, task.clone());
                 self.tasks_of_services.insert((task.service, task.slot, id));
@@ -429,7 +446,10 @@ impl From<State> for Contents {
             .chain(each(state.tables.containers))
             .chain(each(state.tables.edges))
             .chain(each(state.tables.inventories))
-            .chain(each(state.tables.endings));
+            .chain(each(state.tables.endings))
+            .chain(each(state.tables.revisions))
+            .chain(each(state.tables.port_rules))
+            .chain(each(state.tables.left_ties));
         Self {
             objects: objects.collect(),
             recent,

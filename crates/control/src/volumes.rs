@@ -4,7 +4,7 @@
 //! [`crate::ownership`] takes it from there.
 
 pub(crate) mod claim;
-pub(crate) mod directories;
+pub(crate) mod ties;
 pub(crate) mod unnamed;
 pub(crate) mod usage;
 

@@ -1,6 +1,7 @@
 //! The clients that may connect to a published port.
 
 use std::fmt;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use ipnetwork::IpNetwork;
@@ -61,6 +62,21 @@ impl Sources {
         prefixes.sort_unstable();
         prefixes.dedup();
         Ok(Self(prefixes))
+    }
+
+    /// The list that names all clients. A request states it as `any` to end a restriction, since an empty list states nothing.
+    #[must_use]
+    pub fn everyone() -> Self {
+        let all = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+        let prefixes = all.map(|address| IpNetwork::new(address, 0));
+        Self(prefixes.into_iter().flatten().collect())
+    }
+
+    /// The list that admits only the node itself.
+    #[must_use]
+    pub fn loopback() -> Self {
+        let prefix = IpNetwork::new(Ipv4Addr::new(127, 0, 0, 0).into(), 8);
+        Self(prefix.into_iter().collect())
     }
 
     /// Whether all clients may connect.

@@ -121,11 +121,26 @@ impl Rate {
     /// The highest count.
     pub const MAX: u32 = 1_000_000;
 
+    /// What a request states as `none` to end a limit, since a missing rate states nothing. It is never stored.
+    pub const NONE: Self = Self {
+        count: 0,
+        is_per_minute: false,
+    };
+
+    /// The one of two rates that admits fewer connections over time.
+    #[must_use]
+    pub fn lower(self, other: Self) -> Self {
+        std::cmp::min_by_key(self, other, |rate| (rate.per_minute(), rate.count))
+    }
+
+    fn per_minute(self) -> u64 {
+        u64::from(self.count) * if self.is_per_minute { 1 } else { 60 }
+    }
+
     /// Whether it admits more connections than `other`, at once or over time.
     #[must_use]
     pub fn exceeds(self, other: Self) -> bool {
-        let per_minute = |it: Self| u64::from(it.count) * if it.is_per_minute { 1 } else { 60 };
-        self.count > other.count || per_minute(self) > per_minute(other)
+        self.count > other.count || self.per_minute() > other.per_minute()
     }
 }
 

@@ -6,7 +6,7 @@ mod to_wire;
 
 pub use container::kept as container;
 pub use kept::{BadSpec, local_task};
-pub use kept::{network, node, service, subnet};
+pub use kept::{network, node, port_limits, service, subnet};
 pub use to_wire::wire_task;
 pub use to_wire::{platform, wire_node, wire_service};
 

@@ -7,6 +7,7 @@
 mod assigned;
 mod attachments;
 mod dependencies;
+mod directories;
 mod files;
 mod part;
 mod policy;
@@ -345,6 +346,7 @@ impl Worker {
             endpoints: Vec::new(),
             last_check: Mutex::default(),
             unnamed_volumes: Mutex::default(),
+            directories: Mutex::default(),
             had_volumes: false.into(),
             attaching: self.attaching.clone(),
             permit: Mutex::default(),

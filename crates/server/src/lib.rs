@@ -38,7 +38,6 @@ mod readings;
 mod refusal;
 mod relay;
 mod remote;
-mod removals;
 mod routes;
 mod server;
 mod share;

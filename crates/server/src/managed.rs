@@ -14,9 +14,11 @@ pub(crate) mod logs;
 pub(crate) mod migration;
 pub(crate) mod network;
 pub(crate) mod node;
+mod observation;
 pub(crate) mod overview;
 mod own_ports;
 pub(crate) mod policy;
+pub(crate) mod port_rule;
 pub(crate) mod service;
 pub(crate) mod stack;
 mod state_file;
@@ -108,17 +110,13 @@ pub(crate) async fn remove(
         Resource::Node => take::<control::Node>(draft, name, |draft, id| {
             command::remove_node(draft, id, Removal::Down)
         }),
-        Resource::Service => take::<control::Service>(draft, name, |draft, id| {
-            let before = control::State::clone(draft);
-            command::remove_service(draft, id).map(|()| command::note_other_client(draft, &before))
-        }),
+        Resource::Service => take::<control::Service>(draft, name, command::remove_service),
         Resource::Network => take::<control::Network>(draft, name, command::remove_network),
         Resource::Attachment => command::detach(draft, name),
         Resource::Data(DataKind::Secret) => take::<Secret>(draft, name, command::remove_secret),
         Resource::Data(DataKind::Config) => take::<Config>(draft, name, command::remove_config),
     });
     let id = removing.await?;
-    agent.removals.note(&before, id);
     let nodes = before.tasks_of(id).filter_map(|it| it.node);
     let silent = nodes.filter(|it| {
         before

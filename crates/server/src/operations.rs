@@ -63,6 +63,7 @@ use crate::managed::node::{
 };
 use crate::managed::overview::{node_work, show as overview};
 use crate::managed::policy::{denials, rules as policy_rules};
+use crate::managed::port_rule::change as change_port_rule;
 use crate::managed::service::{
     create as create_service, list as services, plan as plan_service, restart as restart_service,
     roll_back, scale, show as service, update as update_service,

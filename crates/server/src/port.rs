@@ -62,6 +62,10 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Port>, Refusal> {
             });
         }
     }
+    let manager = agent.manager.borrow().clone();
+    if let Some(manager) = manager {
+        ports.extend(crate::managed::port_rule::idle(&manager.state(), &ports));
+    }
     ports.sort_by_key(|port| (port.port, port.protocol));
     Ok(ports)
 }

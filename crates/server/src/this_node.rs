@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use crate::Handle;
 use crate::readings::Readings;
 use crate::refusal::Refusal;
-use crate::removals::Removals;
 
 /// A catalog that has readers.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +38,6 @@ pub struct ThisNode {
     pub(crate) catalogs: Arc<Mutex<BTreeMap<CatalogAddresses, SharedCatalog>>>,
     /// Shared by all tabs of the UI and all scrapes of metrics.
     pub(crate) summaries: Arc<Mutex<Summaries>>,
-    pub(crate) removals: Arc<Removals>,
     /// Whether a manager answers from its own state, without a quorum.
     pub(crate) allows_stale: bool,
 }
@@ -53,7 +51,6 @@ impl ThisNode {
             agent,
             catalogs: Arc::default(),
             summaries: Arc::default(),
-            removals: Arc::default(),
             allows_stale: false,
         }
     }

@@ -58,7 +58,7 @@ async fn attempt(api: &dyn NodeApi, action: &Action) -> Result<Vec<String>, Clie
         Action::Rollback { name } => api.roll_back(name, None).await?,
         Action::Run { name } => return api.run_job(name).await.map(|_| Vec::new()),
         Action::StackRollback { name } => {
-            let report = api.roll_back_stack(name, None, false).await?;
+            let report = api.roll_back_stack(name, None, false, None).await?;
             return Ok([report.failures, report.warnings].concat());
         }
         Action::Restart { name } => api.restart_service(name).await?,

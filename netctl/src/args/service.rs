@@ -77,6 +77,9 @@ pub(crate) struct Create {
     lists: ContainerLists,
     #[command(flatten)]
     settings: Settings,
+    /// Let the service leave a tied directory or a volume that is in the way, without its files
+    #[arg(long)]
+    force_data: bool,
     /// Send the registry credentials from `docker login` to the nodes that pull the image
     #[arg(long)]
     pub(crate) with_registry_auth: bool,
@@ -142,6 +145,7 @@ impl Create {
         let mut spec = ServiceSpec {
             name: self.name,
             mode: mode(self.mode, self.settings.replicas),
+            force_data: self.force_data,
             ..ServiceSpec::default()
         };
         spec.ports = all_ports(self.publish).collect();
@@ -255,6 +259,9 @@ pub(crate) struct Update {
     container: ContainerArgs,
     #[command(flatten)]
     settings: Settings,
+    /// Let the service leave a tied directory or a volume that is in the way, without its files
+    #[arg(long)]
+    force_data: bool,
     /// Send the registry credentials from `docker login` to the nodes that pull the image
     #[arg(long)]
     pub(crate) with_registry_auth: bool,
@@ -276,6 +283,12 @@ impl Update {
     /// Changes what is named, and leaves the rest as it is. Returns warnings for options without effect.
     pub(crate) fn apply(self, spec: &mut ServiceSpec) -> Vec<String> {
         let mut warnings = Warnings(self.settings.unused(spec.mode));
+        let named = self.label_rm.iter().chain(&self.container_label_rm);
+        let lifted = Vec::from_iter(
+            named
+                .filter(|name| api::RESTRICTING_LABELS.contains(&name.as_str()))
+                .cloned(),
+        );
         warnings.remove_names("label", &mut spec.labels, self.label_rm);
         spec.labels.extend(pairs(self.label_add));
         warnings.0.extend(self.policy.apply(spec));
@@ -361,6 +374,14 @@ impl Update {
         }
         task.force += u64::from(self.force);
         self.settings.apply(spec);
+        spec.force_data = self.force_data;
+        // Managers refuse a request that merely lacks a restricting label.
+        for name in lifted
+            .into_iter()
+            .filter(|name| !spec.task.labels.contains_key(name))
+        {
+            spec.labels.entry(name).or_insert_with(|| "any".to_owned());
+        }
         warnings.0
     }
 }

@@ -47,14 +47,20 @@ pub(crate) enum StackVerb {
         #[arg(long, value_name = "FORMAT")]
         format: Option<String>,
     },
-    /// Restore the services, secrets and configs that a stack had before its last deploy
+    /// Restore the newest good release before the running one
+    ///
+    /// A rollback restores services, secrets and configs. It keeps the present restrictions and the data in volumes. After another
+    /// client has changed the stack, it restores the newest good release.
     Rollback {
         #[command(flatten)]
         stack: Name,
+        /// Restore the release with this number from `stack history`
+        #[arg(long, value_name = "NUMBER")]
+        to: Option<u64>,
         #[command(flatten)]
         waiting: Waiting,
     },
-    /// Show who deploys a stack, and what `rollback` would restore
+    /// List the releases of a stack, and show what `rollback` would restore
     History {
         #[command(flatten)]
         stack: Name,
@@ -181,7 +187,7 @@ pub(crate) struct Wanted {
     /// Place of writable relative binds such as ./data [default: `node` if the cluster has only one]
     #[arg(long, value_name = "PLACE")]
     pub(crate) data_dirs: Option<DataDirs>,
-    /// Let a directory such as ./data get another path, place or node, without its files
+    /// Let a tied directory get another path, place or node, without its files
     #[arg(long)]
     pub(crate) force_data: bool,
 }
@@ -205,7 +211,7 @@ pub(crate) struct Waiting {
     /// Maximum time to wait for services; 0 for no limit
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = millis)]
     pub(crate) timeout: u64,
-    /// Take over from another deploy of the stack; change settings that come from a swarm; roll back over the changes of other clients, to other data, and even if only a part can run
+    /// Take over from another deploy of the stack; change settings that come from a swarm; roll back to other data, and even if only a part can run
     #[arg(long)]
     pub(crate) force: bool,
     /// Show only warnings and errors

@@ -144,6 +144,12 @@ pub(crate) fn publish(text: &str) -> Result<Publish, String> {
     change_port(ingress_port(None, 0, Protocol::Tcp), text)
 }
 
+/// A published number: `8080`, or `53/udp`.
+pub(crate) fn port_number(text: &str) -> Result<(u16, Protocol), String> {
+    let (port, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    Ok((number(port)?, read_protocol(protocol)?))
+}
+
 /// Changes the fields of a port that the long form states.
 pub(crate) fn change_port(mut publish: Publish, text: &str) -> Result<Publish, String> {
     let mut from = Vec::new();
@@ -169,13 +175,11 @@ pub(crate) fn change_port(mut publish: Publish, text: &str) -> Result<Publish, S
                 }
             }
             "from" => from.push(value.to_owned()),
-            "rate" => publish.rate = (value != "none").then(|| value.to_owned()),
+            "rate" => publish.rate = Some(value.to_owned()),
             _ => return Err(format!("unknown field {name}")),
         }
     }
-    if from == ["any"] {
-        publish.from.clear();
-    } else if !from.is_empty() {
+    if !from.is_empty() {
         publish.from = from;
     }
     let has_target = publish.target > 0;

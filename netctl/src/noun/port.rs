@@ -81,7 +81,7 @@ impl Row for Port {
     ];
 
     fn cells(&self, width: Width) -> Vec<String> {
-        vec![
+        let mut cells = vec![
             self.id.clone(),
             self.service.clone(),
             self.target.to_string(),
@@ -93,7 +93,13 @@ impl Row for Port {
             cell::optional(self.active),
             cell::shorten(cell::list(&self.from), width),
             cell::optional(self.rate.as_ref()),
-        ]
+        ];
+        // A rule whose number is not served.
+        if self.target == 0 {
+            cells[1] = cell::text(&self.service);
+            cells[2..7].fill(cell::text(""));
+        }
+        cells
     }
 
     fn reference(&self) -> String {

@@ -42,6 +42,7 @@ impl Shown for Service {
                 ..JobSchedule::default()
             }),
             rebalance: Some(api::RebalanceStatus::default()),
+            ties: vec![api::Tie::default()],
             previous_spec: Some(spec.clone()),
             spec,
             vips: vec![ServiceVip {
@@ -188,6 +189,12 @@ pub(crate) fn describe(service: &Service) -> Vec<String> {
     let image = task.container.as_ref().map(|it| &it.image);
     let mounts = task.container.iter().flat_map(|it| &it.mounts);
     let mounts: Vec<_> = mounts.map(super::container::mount).collect();
+    let ties = Vec::from_iter(
+        service
+            .ties
+            .iter()
+            .map(|tie| format!("{} on {}", tie.source, tie.node)),
+    );
     let limits = super::container::limits(&task.resources);
     let health = task.health.as_ref().map(|it| it.test.join(" "));
     let update = service.update.as_ref();
@@ -211,6 +218,7 @@ pub(crate) fn describe(service: &Service) -> Vec<String> {
         format!("Secrets:\t{}", data(&task.secrets)),
         format!("Configs:\t{}", data(&task.configs)),
         format!("Mounts:\t{}", cell::list(&mounts)),
+        format!("Tied to:\t{}", cell::list(&ties)),
         format!("Limits:\t{}", cell::list(&limits)),
         format!("Health check:\t{}", cell::optional(health)),
         format!("Restart:\t{}", task.restart.condition.as_str()),

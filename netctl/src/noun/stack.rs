@@ -1,13 +1,20 @@
 //! Stacks: their table, and their changes.
 
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use api::{FieldChange, Stack, StackAction, StackChange, StackHistory, StackObject, StackReport};
+use api::{
+    FieldChange, ReleaseOutcome, Stack, StackAction, StackChange, StackHistory, StackObject,
+    StackRelease, StackReport,
+};
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::cell;
-use crate::output::{Row, Shown, Width, plain};
+use crate::output::{Row, Shown, Width, align, plain};
+
+/// Digits of a digest in the history.
+const DIGEST_LENGTH: usize = 12;
 
 impl Shown for Stack {
     fn example() -> Self {
@@ -124,6 +131,16 @@ impl Shown for StackHistory {
     fn example() -> Self {
         Self {
             directories: [(String::new(), String::new())].into(),
+            releases: vec![StackRelease {
+                number: 7,
+                time: SystemTime::UNIX_EPOCH.into(),
+                author: "ann@laptop, process 4711".to_owned(),
+                images: [("shop_web".to_owned(), "shop:42".to_owned())].into(),
+                outcome: ReleaseOutcome::Failed,
+                reason: "the update of shop_web has failed".to_owned(),
+                is_current: true,
+            }],
+            ties: Some(vec![api::Tie::default()]),
             name: "shop".to_owned(),
             holder: Some("ann@laptop, process 4711".to_owned()),
             held_since: Some(SystemTime::UNIX_EPOCH.into()),
@@ -131,39 +148,92 @@ impl Shown for StackHistory {
             changed_by_others: vec!["shop_web".to_owned()],
             rollback: Some(StackReport {
                 changes: Outcome::example().changes,
+                release: Some(6),
                 ..StackReport::default()
             }),
         }
     }
 }
 
-/// The state of a stack's deploys, and the plan of a rollback.
-pub(crate) fn describe_history(history: &StackHistory) -> Vec<String> {
-    let mut lines = vec![match history.holder.as_ref().zip(history.held_since) {
-        Some((holder, since)) => {
-            format!("A deploy is under way since {since}, by {}.", plain(holder))
-        }
-        None if history.is_unfinished => "The last deploy or rollback has not finished.".to_owned(),
-        None => "No deploy is under way.".to_owned(),
-    }];
-    let Some(rollback) = &history.rollback else {
-        lines.push("There is no previous revision.".to_owned());
-        return lines;
+/// A row of the history. Images have the start of their digests, since a tag may stand for another one in each release.
+fn release_row(release: &StackRelease) -> String {
+    let short = |image: &str| match image.split_once("@sha256:") {
+        Some((name, digest)) => format!("{name}@{}", digest.get(..DIGEST_LENGTH).unwrap_or(digest)),
+        None => image.to_owned(),
     };
-    if !history.changed_by_others.is_empty() {
-        let services = history.changed_by_others.join(", ");
+    let images = release.images.values().filter(|image| !image.is_empty());
+    let images = Vec::from_iter(BTreeSet::from_iter(images.map(|image| short(image))));
+    let author = release
+        .author
+        .split_once(", process ")
+        .map_or(&*release.author, |(user, _)| user);
+    let mark = if release.is_current { " *" } else { "" };
+    format!(
+        "{}{mark}\t{}\t{}\t{}\t{}",
+        release.number,
+        release.time,
+        plain(author),
+        release.outcome.as_str(),
+        plain(&cell::list(&images))
+    )
+}
+
+/// The releases of a stack, and the plan of a rollback.
+pub(crate) fn describe_history(history: &StackHistory) -> Vec<String> {
+    let header = "RELEASE\tTIME\tAUTHOR\tOUTCOME\tIMAGES".to_owned();
+    let mut lines = align(&Vec::from_iter(
+        [header]
+            .into_iter()
+            .chain(history.releases.iter().map(release_row)),
+    ));
+    lines.push(String::new());
+    let failed = history
+        .releases
+        .iter()
+        .filter(|release| !release.reason.is_empty());
+    lines.extend(failed.map(|release| {
+        format!(
+            "Release {} has failed: {}.",
+            release.number,
+            plain(&release.reason)
+        )
+    }));
+    if let Some((holder, since)) = history.holder.as_ref().zip(history.held_since) {
         lines.push(format!(
-            "Another client has changed {services}: a rollback skips a release, and needs --force."
+            "A deploy is under way since {since}, by {}.",
+            plain(holder)
         ));
     }
-    lines.push(
-        if rollback.changes.is_empty() {
-            "A rollback would change nothing."
-        } else {
-            "A rollback would:"
-        }
-        .to_owned(),
-    );
+    let current = history.releases.iter().find(|release| release.is_current);
+    if history.is_unfinished
+        && current.is_some_and(|release| {
+            matches!(
+                release.outcome,
+                ReleaseOutcome::Good | ReleaseOutcome::Undone
+            )
+        })
+    {
+        lines.push("The last rollback has not finished.".to_owned());
+    }
+    if !history.changed_by_others.is_empty() {
+        lines.push(format!(
+            "Another client has since changed {}.",
+            history.changed_by_others.join(", ")
+        ));
+    }
+    let Some(rollback) = &history.rollback else {
+        lines.push("There is no earlier good release.".to_owned());
+        return lines;
+    };
+    let effect = if rollback.changes.is_empty() {
+        ", and change nothing."
+    } else {
+        ":"
+    };
+    lines.push(format!(
+        "A rollback would restore release {}{effect}",
+        cell::optional(rollback.release)
+    ));
     lines.extend(describe_changes(&rollback.changes));
     lines.extend(
         rollback

@@ -35,10 +35,36 @@ pub(super) async fn ports(
     verb: PortVerb,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let PortVerb::Ls { filter, list } = verb;
+    let (filter, list) = match verb {
+        PortVerb::Ls { filter, list } => (filter, list),
+        PortVerb::Restrict { port, from, rate } => {
+            return change_port_rule(client, port, (from, rate), out).await;
+        }
+        PortVerb::Open { port } => {
+            let lifted = (vec!["any".to_owned()], Some("none".to_owned()));
+            return change_port_rule(client, port, lifted, out).await;
+        }
+    };
     let mut rows = client.ports().await?;
     rows.retain(|it| filter.takes(it));
     print::rows(&rows, &list, out)
+}
+
+async fn change_port_rule(
+    client: &Client,
+    (port, protocol): (u16, api::Protocol),
+    (from, rate): (Vec<String>, Option<String>),
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let change = api::PortRuleChange {
+        port,
+        protocol,
+        from,
+        rate,
+    };
+    let accepted = client.change_port_rule(&change).await?;
+    print::warn(&accepted.warnings);
+    print::say(&[accepted.id], out)
 }
 
 pub(super) async fn flows(

@@ -77,13 +77,13 @@ pub(super) async fn execute(
             }
             Ok(())
         }
-        StackVerb::Rollback { stack, waiting } => {
+        StackVerb::Rollback { stack, to, waiting } => {
             let format = Format::parse(waiting.format.as_deref())?;
             let mut console = Console::new(&format, out).quiet_if(waiting.quiet);
             console.outcome.name = stack.name;
             let work =
-                async |hold, console: &mut _| roll_back(client, hold, &waiting, console).await;
-            let result = holding(client, &waiting, waiting.force, &mut console, work).await;
+                async |hold, console: &mut _| roll_back(client, hold, to, &waiting, console).await;
+            let result = holding(client, &waiting, &mut console, work).await;
             console.conclude(result)
         }
         StackVerb::History {
@@ -176,11 +176,11 @@ async fn deploy(
             };
             Err(Failure::Over(format!("{}\n{next}", failure.explanation())))
         };
-        holding(client, waiting, wanted.force_data, console, work).await
+        holding(client, waiting, console, work).await
     }
     .await;
     if result.is_err() && !has_begun && !console.outcome.name.is_empty() {
-        // An empty step tells managers that this deploy has nothing to undo: `deploy || rollback` would undo the one before.
+        // An empty step records this deploy as a failed release. Otherwise `deploy || rollback` would undo the one before.
         let step = api::StackStep::default();
         let _ = timeout(
             NOTE_TIMEOUT,
@@ -284,7 +284,7 @@ async fn undo(client: &Client, hold: Hold, waiting: &Waiting, console: &mut Cons
         force: false,
         ..waiting.clone()
     };
-    match roll_back(client, hold, &waiting, console).await {
+    match roll_back(client, hold, None, &waiting, console).await {
         Ok(()) => "The stack is rolled back.".to_owned(),
         Err(second) => format!("The rollback has failed, too: {}", second.explanation()),
     }
@@ -296,20 +296,25 @@ async fn roll_back(
         id: hold,
         has_waited,
     }: Hold,
+    to: Option<u64>,
     waiting: &Waiting,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
     let name = console.outcome.name.clone();
-    if has_waited && !client.stack_history(&name, false).await?.is_unfinished {
+    if has_waited && to.is_none() && !client.stack_history(&name, false).await?.is_unfinished {
         return Err(Failure::Over(format!(
             "another deploy or rollback of {name} has finished meanwhile, which this would undo: see `netctl stack history {name}`"
         )));
     }
     let before = Snapshot::read(client, &name).await?;
     let report = client
-        .roll_back_stack(&name, Some(hold.clone()), waiting.force)
+        .roll_back_stack(&name, Some(hold.clone()), waiting.force, to)
         .await?;
-    let failures = report.failures.clone();
+    let (failures, is_unchanged) = (report.failures.clone(), report.changes.is_empty());
+    let release = report
+        .release
+        .map(|number| format!(" to release {number}"))
+        .unwrap_or_default();
     console.record(report);
     let now = Snapshot::read(client, &name).await?;
     let mut rollout = Rollout::of_rollback(client, hold, &before, &now, console);
@@ -332,7 +337,14 @@ async fn roll_back(
     }
     result?;
     let state = if waiting.detach { "is being" } else { "is" };
-    console.note(&format!("stack {name} {state} rolled back"));
+    let remark = if is_unchanged {
+        ", which has changed nothing: see `netctl stack history`"
+    } else {
+        ""
+    };
+    console.note(&format!(
+        "stack {name} {state} rolled back{release}{remark}"
+    ));
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Rejects import cycles between the top modules of a crate.
+//! Rejects import cycles between the top modules of a crate, and between those of `control::command`.
 //!
 //! An import is a path that starts at the crate root, by `crate::` or by enough `super::`. Names
 //! that the root imports from a module count for that module. Test code and comments do not count.
@@ -44,6 +44,9 @@ const KNOWN: &[(&str, &str)] = &[
     ("integration", "command netns process"),
 ];
 
+/// A module that is as large as a crate, and is checked like one.
+const COMMANDS: &str = "crates/control/src/command";
+
 /// For each top module, the modules that it imports, with the first file that does.
 type Graph = BTreeMap<String, BTreeMap<String, PathBuf>>;
 
@@ -59,6 +62,12 @@ pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
             && file.ends_with(".rs")
             && let Some(text) = workspace.text(&source)?
         {
+            if let Some((file, text)) = as_part_of_commands(&path, &text) {
+                crates
+                    .entry(COMMANDS.to_owned())
+                    .or_default()
+                    .insert(file, text);
+            }
             let sources = crates.entry(directory.to_owned()).or_default();
             sources.insert(file.into(), text);
         }
@@ -70,6 +79,16 @@ pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
         judge(directory, &graph(sources), &known.collect(), &mut findings);
     }
     Ok(findings)
+}
+
+/// A file of [`COMMANDS`] as it would be if that module were a crate.
+fn as_part_of_commands(path: &str, text: &str) -> Option<(PathBuf, String)> {
+    let file = match path.strip_prefix(COMMANDS)? {
+        ".rs" => "lib.rs",
+        file => file.strip_prefix('/')?,
+    };
+    let text = text.replace("crate::", "control::");
+    Some((file.into(), text.replace("control::command::", "crate::")))
 }
 
 fn judge(directory: &str, graph: &Graph, known: &BTreeSet<&str>, findings: &mut Findings) {

@@ -50,6 +50,9 @@ pub struct Service {
     /// `null` if it has never been rebalanced.
     #[serde(default)]
     pub rebalance: Option<crate::RebalanceStatus>,
+    /// The directories that keep its tasks on one node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ties: Vec<crate::Tie>,
 }
 
 /// An address that stands for a service.

@@ -34,6 +34,9 @@ pub struct ServiceSpec {
     /// How a client of Docker has stated it, where that differs: for such clients only. Other clients leave it as it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub docker: Option<String>,
+    /// In a request: whether the service may leave a directory or a volume that is in the way, without its files. It is not stored.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force_data: bool,
 }
 
 impl ServiceSpec {

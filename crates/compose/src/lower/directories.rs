@@ -1,29 +1,50 @@
 //! Relative binds that hold data: a directory of one node, or a volume.
+//!
+//! A directory keeps the place that is on record: the node of a tie, or the volume with its name.
 
 use std::path::{Path, PathBuf};
 
 use api::cluster::{Mode, Mount, MountKind, ServiceSpec, TaskSpec};
-use api::{ADDED_CONSTRAINTS_LABEL, DATA_DIRS_LABEL};
+use api::{DATA_DIRS_LABEL, Tie};
 
 use super::Lowering;
 use super::binds::is_for_data;
 use super::data::{SECRETS, max_bytes};
-use super::mounts::is_pinned;
+use super::mounts::{is_pinned, names_node};
 use super::template::escape;
 use crate::files::FileKind;
 use crate::problem::{Cause, Result};
 use crate::site::DataDirectories;
 use crate::tree::{Node, Value};
 
-const PINS: [&str; 2] = ["node.hostname==", "node.id=="];
+/// The node on which the service that is being lowered has its relative binds.
+#[derive(Debug, Default)]
+pub(super) struct StatedTie {
+    constraint: Option<String>,
+    targets: Vec<String>,
+    /// Whether another path leads to the directory that the service has had, as a link in each checkout does.
+    is_linked: bool,
+}
 
-impl Lowering<'_> {
+impl StatedTie {
+    /// Adds the tie to a request. Managers take it out of the specification, and record it.
+    pub(super) fn state(self, spec: &mut ServiceSpec, is_forced: bool) {
+        spec.force_data = is_forced || self.is_linked;
+        if let Some(constraint) = self.constraint {
+            spec.task.placement.constraints.push(constraint);
+            spec.labels
+                .insert(DATA_DIRS_LABEL.to_owned(), self.targets.join("\n"));
+        }
+    }
+}
+
+impl<'a> Lowering<'a> {
     /// Completes the mount of a relative bind; returns false if it shows no data, and its files are to be sent.
     pub(super) fn keep_data(
         &mut self,
         item: &Node,
         mount: &mut Mount,
-        (service, mode, task): (&str, Mode, &mut TaskSpec),
+        (service, mode, task): (&str, Mode, &TaskSpec),
     ) -> Result<bool> {
         let is_single = matches!(
             mode,
@@ -40,24 +61,15 @@ impl Lowering<'_> {
             .iter()
             .filter(|it| source.starts_with(it))
             .min_by_key(|it| it.as_os_str().len());
-        let keeps_nodes = !is_pinned(task) && self.keeps_nodes(service, mode, source);
-        let is_bound = keeps_nodes
-            || self.deployed_binds().any(|(_, it)| {
-                let path = Path::new(it.source.as_deref().unwrap_or_default());
-                path == source || !it.read_only && related.iter().any(|it| it == path)
-            });
+        let tie = self.recorded_tie(service, source, &mount.target, &related);
+        let mut present = self.site.services.get(service).into_iter().flat_map(mounts);
+        let has_bind = present.any(|own| own.source.as_deref() == source.to_str());
+        let is_bound = tie.is_some() || has_bind;
         let with_volume = related.iter().find(|it| self.has_volume(it));
         let kept = is_bound
             .then_some(DataDirectories::Node)
             .or(with_volume.map(|_| DataDirectories::Volume));
-        let is_sent = self.writers(source).all(|(key, item)| {
-            let deployed = self.site.services.get(&self.service_name(key));
-            deployed.is_some_and(|it| has_copy(it, item["target"].as_str()))
-        });
-        let is_tied = self.site.is_only_node
-            || self.tie(|_| true).is_some()
-            || self.site.left.contains_key(item["source"].as_str());
-        let implied = (is_tied && !is_sent).then_some(DataDirectories::Node);
+        let implied = self.site.is_only_node.then_some(DataDirectories::Node);
         let is_placed =
             is_bound || with_volume.is_some_and(|it| self.is_mounted(&self.data_name(it)));
         let chosen = match self.stated_place(item, kept.filter(|_| is_placed)) {
@@ -73,22 +85,17 @@ impl Lowering<'_> {
         match (chosen, top) {
             (None, _) => return Ok(false),
             (Some(DataDirectories::Node), _) => {
-                if !is_bound && top.is_some() {
-                    self.check_directory(item, &mount.target)?;
-                }
-                if let Some(volume) = with_volume
-                    .filter(|_| !is_bound)
-                    .map(|it| self.data_name(it))
-                {
-                    self.leave_volume(item, &volume)?;
+                if let Some(directory) = with_volume.filter(|_| !is_bound) {
+                    self.leave_volume(item, &self.data_name(directory))?;
                 }
                 mount.source = Some(escape(item["source"].as_str()));
                 mount.create_source =
                     !related.is_empty() && !item["bind"]["create_host_path"].is_false();
                 mount.propagation = item["bind"]["propagation"].stated();
                 mount.bind_recursive = item["bind"]["recursive"].as_str().parse().ok();
-                if !is_bound || !keeps_nodes {
-                    self.pin(item, task)?;
+                // Another client may have given a service this directory on each of its nodes.
+                if !has_bind || tie.is_some_and(|tie| tie.service == service) {
+                    self.state_tie(item, (&mount.target, task, is_spread), tie);
                 }
                 self.has_input |= !is_for_data(source, &mount.target, true);
                 if (related.is_empty() || self.is_settings_file(item))
@@ -99,9 +106,6 @@ impl Lowering<'_> {
                         "tasks read {path} on their node, and a deploy does not restart them for its changes"
                     );
                     self.reader.warn(&item.at, text);
-                }
-                if !is_bound && !self.site.is_only_node {
-                    self.warn_of_node(item, task, is_spread);
                 }
             }
             (Some(DataDirectories::Volume), Some(top))
@@ -121,6 +125,89 @@ impl Lowering<'_> {
             }
         }
         Ok(true)
+    }
+
+    /// The tie that says on which node a directory is: that of the service itself, or else of any service with the same data.
+    fn recorded_tie(
+        &self,
+        service: &str,
+        source: &Path,
+        target: &str,
+        related: &[PathBuf],
+    ) -> Option<&'a Tie> {
+        let is_data = related.iter().any(|path| path == source);
+        let rank = |tie: &Tie| {
+            let (is_own, path) = (tie.service == service, Path::new(&tie.source));
+            // The same target stands for the same data in another checkout, which managers refuse.
+            let kinds = [
+                is_own && path == source,
+                is_own && is_data && tie.target == target,
+                path == source,
+                related.iter().any(|other| other == path),
+            ];
+            kinds.iter().position(|is_meant| *is_meant)
+        };
+        let ranked = self
+            .site
+            .ties
+            .iter()
+            .filter_map(|tie| Some((rank(tie)?, tie)));
+        Some(ranked.min_by_key(|(rank, _)| *rank)?.1)
+    }
+
+    /// Ties the service to the node that its file names, or that has the directory, or else to the node that is asked.
+    fn state_tie(
+        &mut self,
+        item: &Node,
+        (target, task, is_spread): (&str, &TaskSpec, bool),
+        recorded: Option<&Tie>,
+    ) {
+        let source = Path::new(item["source"].as_str());
+        let is_link = |tie: &Tie| {
+            Path::new(&tie.source) != source
+                && self.reader.files.is_same(Path::new(&tie.source), source)
+        };
+        self.tie.is_linked |= recorded.is_some_and(is_link);
+        self.tie.targets.push(target.to_owned());
+        let recorded = recorded.filter(|tie| !(tie.is_absent && self.site.is_forced));
+        let node = recorded.map_or(&self.site.node, |tie| &tie.node);
+        let own = task
+            .placement
+            .constraints
+            .iter()
+            .rfind(|constraint| names_node(constraint));
+        let constraint = own
+            .cloned()
+            .unwrap_or_else(|| format!("node.hostname=={node}"));
+        if recorded.is_none() && !self.site.is_only_node {
+            self.warn_of_node(item, &constraint, is_spread);
+        }
+        if recorded.is_some() || self.tie.constraint.is_none() {
+            self.tie.constraint = Some(constraint);
+        }
+    }
+
+    /// Warns of a new tie that takes tasks from other nodes, or shows other files than the client has.
+    fn warn_of_node(&mut self, item: &Node, constraint: &str, was_spread: bool) {
+        let (source, constraint) = (
+            Path::new(item["source"].as_str()),
+            constraint.replace(' ', ""),
+        );
+        let Some(node) = constraint.strip_prefix("node.hostname==") else {
+            return;
+        };
+        let path = self.reader.shown(source).display().to_string();
+        if !node.eq_ignore_ascii_case(&self.site.node) && self.has_files(source) {
+            self.reader.warn(
+                &item.at,
+                format!("tasks get {path} as it is on {node}, not the files that are here"),
+            );
+        } else if was_spread {
+            self.reader.warn(
+                &item.at,
+                format!("all tasks of the service run on {node}, which has {path}"),
+            );
+        }
     }
 
     /// The place that the user has chosen, unless the directory is in use at another one.
@@ -144,10 +231,7 @@ impl Lowering<'_> {
     /// Refuses a directory without files in place of the volume that an earlier deploy has made of it, and warns of one with files.
     fn leave_volume(&mut self, item: &Node, volume: &str) -> Result<()> {
         let path = item["source"].as_str().to_owned();
-        if !self.site.is_forced
-            && !self.site.left.contains_key(&path)
-            && !self.has_files(Path::new(&path))
-        {
+        if !self.site.is_forced && !self.has_files(Path::new(&path)) {
             let earlier = format!("volume {volume}");
             return Err(item.problem(Cause::OtherDirectory { path, earlier }));
         }
@@ -192,44 +276,24 @@ impl Lowering<'_> {
 
     /// The directories and files at, above and below `source` in which some service keeps data.
     fn data_around(&self, source: &Path) -> Vec<PathBuf> {
-        let sources = self.writers(source).map(|(_, it)| it["source"].as_str());
-        sources.map(PathBuf::from).collect()
-    }
-
-    /// The mounts of those, with the keys of their services.
-    fn writers(&self, source: &Path) -> impl Iterator<Item = (&str, &Node)> {
-        let services = self.root["services"].entries();
-        let items =
-            services.flat_map(|(key, it)| it["volumes"].items().iter().map(move |it| (key, it)));
-        items.filter(move |(_, it)| {
-            let path = Path::new(it["source"].as_str());
-            matches!(it["source"].value, Value::Local(_))
-                && !it["read_only"].is_true()
+        let items = self.root["services"]
+            .entries()
+            .flat_map(|(_, service)| service["volumes"].items());
+        let written = items.filter(|item| {
+            let path = Path::new(item["source"].as_str());
+            matches!(item["source"].value, Value::Local(_))
+                && !item["read_only"].is_true()
                 && (source.starts_with(path) || path.starts_with(source))
-                && self.holds_data(it)
-        })
-    }
-
-    /// The binds of the deployed services that are tied to the project's directory, or to a node by their file.
-    fn deployed_binds(&self) -> impl Iterator<Item = (&ServiceSpec, &Mount)> {
-        let tied = self.site.services.values().filter(|it| is_pinned(&it.task));
-        let all = tied.flat_map(|service| mounts(service).map(move |it| (service, it)));
-        all.filter(|(_, it)| it.kind == MountKind::Bind)
+                && self.holds_data(item)
+        });
+        written
+            .map(|item| PathBuf::from(item["source"].as_str()))
+            .collect()
     }
 
     fn has_volume(&self, directory: &Path) -> bool {
         let name = self.data_name(directory);
         self.site.volumes.contains(&name) || self.is_mounted(&name)
-    }
-
-    /// The constraint for the node on which the stack has one of these directories. A later deploy may come from another manager.
-    fn tie(&self, is_meant: impl Fn(&Path) -> bool) -> Option<&String> {
-        let tied = self.deployed_binds().filter(|(service, mount)| {
-            service.labels.contains_key(DATA_DIRS_LABEL)
-                && is_meant(Path::new(mount.source.as_deref().unwrap_or_default()))
-        });
-        let mut constraints = tied.flat_map(|(it, _)| &it.task.placement.constraints);
-        constraints.find(|it| PINS.iter().any(|pin| it.replace(' ', "").starts_with(pin)))
     }
 
     /// The data directories around a path, and those above it that have a volume.
@@ -243,168 +307,6 @@ impl Lowering<'_> {
                 .map(Path::to_owned),
         );
         related
-    }
-
-    /// Whether a service has this bind without a tie: on the nodes of its replicas, or on those that a takeover has fixed.
-    fn keeps_nodes(&self, service: &str, mode: Mode, source: &Path) -> bool {
-        let is_spread = |it| matches!(it, Mode::Global | Mode::Replicated { replicas: 2.. });
-        self.site.services.get(service).is_some_and(|it| {
-            !it.labels.contains_key(DATA_DIRS_LABEL)
-                && (is_spread(it.mode) && is_spread(mode) && !is_pinned(&it.task)
-                    || it.labels.get(ADDED_CONSTRAINTS_LABEL).is_some_and(|added| {
-                        added
-                            .split(',')
-                            .all(|pin| it.task.placement.constraints.iter().any(|it| it == pin))
-                    }))
-                && mounts(it).any(|it| it.source.as_deref() == source.to_str())
-        })
-    }
-
-    fn pin(&mut self, item: &Node, task: &mut TaskSpec) -> Result<()> {
-        self.is_tied = true;
-        let source = Path::new(item["source"].as_str());
-        let is_same = |one: &String, other: &String| {
-            one.replace(' ', "")
-                .eq_ignore_ascii_case(&other.replace(' ', ""))
-        };
-        let left = self
-            .site
-            .left
-            .get(item["source"].as_str())
-            .filter(|_| !self.site.is_forced);
-        match self.tie(|it| it.starts_with(source) || source.starts_with(it)) {
-            tie if !is_pinned(task) => {
-                let own = || format!("{}{}", PINS[0], self.site.node);
-                let tie = tie.or(left).or_else(|| self.tie(|_| true)).cloned();
-                task.placement.constraints.push(tie.unwrap_or_else(own));
-            }
-            // Services of one file may have a directory of this name on a node each.
-            _ if self.site.is_forced || self.is_bound_for(source, task) => {}
-            Some(tie) if !task.placement.constraints.iter().any(|it| is_same(it, tie)) => {
-                let (path, tie) = (item["source"].as_str().to_owned(), tie.clone());
-                return Err(item.problem(Cause::OtherNode { path, tie }));
-            }
-            Some(_) => {}
-            None => {
-                if let Some(left) = left.filter(|left| {
-                    !task
-                        .placement
-                        .constraints
-                        .iter()
-                        .any(|it| is_same(it, left))
-                }) {
-                    let mut deployed = self.site.services.values().flat_map(mounts);
-                    if deployed.any(|it| it.source.as_deref() == source.to_str()) {
-                        let (path, tie) = (item["source"].as_str().to_owned(), left.clone());
-                        return Err(item.problem(Cause::OtherNode { path, tie }));
-                    }
-                    self.reader.warn(&item.at, format!("a removed service has left its files with {left}, and tasks do not see them"));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Warns of a new tie that takes tasks from other nodes, or shows other files than the client has.
-    fn warn_of_node(&mut self, item: &Node, task: &TaskSpec, was_spread: bool) {
-        let source = Path::new(item["source"].as_str());
-        let mut constraints = task
-            .placement
-            .constraints
-            .iter()
-            .map(|it| it.replace(' ', ""));
-        let Some(node) = constraints.find_map(|it| it.strip_prefix(PINS[0]).map(str::to_owned))
-        else {
-            return;
-        };
-        let path = self.reader.shown(source).display().to_string();
-        if !node.eq_ignore_ascii_case(&self.site.node) && self.has_files(source) {
-            self.reader.warn(
-                &item.at,
-                format!("tasks get {path} as it is on {node}, not the files that are here"),
-            );
-        } else if was_spread {
-            self.reader.warn(
-                &item.at,
-                format!("all tasks of the service run on {node}, which has {path}"),
-            );
-        }
-    }
-
-    /// Whether a deployed service has this directory on the node of a task.
-    fn is_bound_for(&self, source: &Path, task: &TaskSpec) -> bool {
-        let mut bound = self
-            .deployed_binds()
-            .filter(|(_, it)| it.source.as_deref().map(Path::new) == Some(source));
-        bound.any(|(it, _)| it.task.placement.constraints == task.placement.constraints)
-    }
-
-    /// Refuses another directory in place of one that the files no longer have. One with code may change with each release.
-    fn check_directory(&self, item: &Node, target: &str) -> Result<()> {
-        let (files, path) = (self.reader.files, Path::new(item["source"].as_str()));
-        let is_lost = |source: &&String| {
-            self.data_around(Path::new(source)).is_empty()
-                && !files.is_same(Path::new(source), path)
-        };
-        let relative = path.strip_prefix(self.directory).unwrap_or(path);
-        let is_namesake = |it: &&String| {
-            Path::new(it).ends_with(relative) && !Path::new(it).starts_with(self.directory)
-        };
-        let is_known = self.site.left.contains_key(item["source"].as_str());
-        let same = self.deployed_binds().filter(|(service, it)| {
-            let is_tied = service.labels.contains_key(DATA_DIRS_LABEL);
-            !it.read_only
-                && (it.target == target || is_tied && it.source.iter().any(|it| is_namesake(&it)))
-        });
-        let left = self
-            .site
-            .left
-            .keys()
-            .filter(|it| is_namesake(it) && !is_known && !self.has_files(path));
-        let earlier = same
-            .filter_map(|(_, it)| it.source.as_ref())
-            .chain(left)
-            .find(is_lost);
-        let is_data = is_for_data(path, target, true) || !self.has_files(path);
-        match earlier.filter(|_| is_data && !self.site.is_forced) {
-            Some(earlier) => Err(item.problem(Cause::OtherDirectory {
-                path: path.display().to_string(),
-                earlier: earlier.clone(),
-            })),
-            None => Ok(()),
-        }
-    }
-
-    /// Refuses other files in place of those that the deployed service has at the target of a mount.
-    pub(super) fn check_place(&self, item: &Node, service: &str, mount: &Mount) -> Result<()> {
-        let deployed = self
-            .site
-            .services
-            .get(service)
-            .and_then(|it| mount_at(it, &mount.target));
-        let Some(deployed) = deployed.filter(|it| !it.read_only && !self.site.is_forced) else {
-            return Ok(());
-        };
-        let (path, earlier) = (
-            Path::new(item["source"].as_str()),
-            deployed.source.clone().unwrap_or_default(),
-        );
-        let is_kept = match (deployed.kind, mount.kind) {
-            _ if (&deployed.source, &deployed.subpath) == (&mount.source, &mount.subpath) => true,
-            (MountKind::Bind, MountKind::Bind) => {
-                let has_code = !is_for_data(path, &mount.target, true) && self.has_files(path);
-                has_code || self.reader.files.is_same(Path::new(&earlier), path)
-            }
-            // The user has brought the files over.
-            (_, MountKind::Bind) => self.has_files(path),
-            (MountKind::Bind, _) => path.ancestors().any(|it| self.has_volume(it)),
-            _ => false,
-        };
-        if is_kept || earlier.is_empty() {
-            return Ok(());
-        }
-        let path = path.display().to_string();
-        Err(item.problem(Cause::OtherDirectory { path, earlier }))
     }
 
     /// Whether a bind is of one file that can be sent, so that a deploy sees its changes.
@@ -523,12 +425,4 @@ fn mounts(service: &ServiceSpec) -> impl Iterator<Item = &Mount> {
 
 pub(super) fn mount_at<'a>(service: &'a ServiceSpec, target: &str) -> Option<&'a Mount> {
     mounts(service).find(|it| it.target == target)
-}
-
-/// Whether a deployed service has the files of a bind as configs or secrets.
-fn has_copy(service: &ServiceSpec, target: &str) -> bool {
-    let files = service.task.configs.iter().chain(&service.task.secrets);
-    files
-        .filter_map(|it| it.target.as_ref())
-        .any(|it| Path::new(it).starts_with(target))
 }

@@ -76,10 +76,9 @@ impl Lowering<'_> {
         let (source, options) = (&item["source"], &item[kind.as_str()]);
         match mount.kind {
             MountKind::Bind if matches!(source.value, Value::Local(_)) => {
-                if !self.keep_data(item, &mut mount, (service, mode, task))? {
+                if !self.keep_data(item, &mut mount, (service, mode, &*task))? {
                     return self.send(item, targets, task);
                 }
-                self.check_place(item, service, &mount)?;
             }
             MountKind::Bind => {
                 let path = source
@@ -89,7 +88,9 @@ impl Lowering<'_> {
                 mount.propagation = options["propagation"].stated();
                 mount.bind_recursive = options["recursive"].as_str().parse().ok();
                 mount.create_source = self.creates_source(item, service, &mount);
-                if !mount.read_only && can_move(mode, task) && !is_of_system(&path) {
+                let is_spread =
+                    matches!(mode, Mode::Replicated { replicas: 2.. }) && !is_pinned(task);
+                if !mount.read_only && is_spread && !is_of_system(&path) {
                     let text = format!(
                         "{path} is another directory on each node, and tasks do not follow it: constrain the service to one node, \
                          add :ro, or use a named volume"
@@ -223,15 +224,15 @@ impl Lowering<'_> {
 }
 
 pub(super) fn is_pinned(task: &TaskSpec) -> bool {
-    task.placement.constraints.iter().any(|it| {
-        let name = it.split_once("==").map(|(name, _)| name.trim());
-        matches!(name, Some("node.hostname" | "node.id"))
-    })
+    task.placement
+        .constraints
+        .iter()
+        .any(|constraint| names_node(constraint))
 }
 
-/// Whether a task's successor may run on another node.
-fn can_move(mode: Mode, task: &TaskSpec) -> bool {
-    !matches!(mode, Mode::Global | Mode::GlobalJob) && !is_pinned(task)
+pub(super) fn names_node(constraint: &str) -> bool {
+    let name = constraint.split_once("==").map(|(name, _)| name.trim());
+    matches!(name, Some("node.hostname" | "node.id"))
 }
 
 /// Whether a path is of a kind that holds no data of a service.

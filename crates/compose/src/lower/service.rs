@@ -7,7 +7,7 @@ use api::cluster::{
     EndpointMode, Mode, Placement, Resources, Restart, RestartCondition, ServiceSpec, TaskSpec,
     UpdatePolicy,
 };
-use api::{ADDRESSES_LABEL, COMPOSE_LABEL, DATA_DIRS_LABEL, SCHEDULE_LABEL};
+use api::{ADDRESSES_LABEL, COMPOSE_LABEL, SCHEDULE_LABEL};
 
 use super::{Lowering, check_name};
 use crate::complete::references;
@@ -105,7 +105,6 @@ impl Lowering<'_> {
         container.image.clone_from(&image);
         container.mounts = self.mounts((&name, node), mode, &mut task)?;
         task.container = Some(container);
-        let is_tied = std::mem::take(&mut self.is_tied);
         let mut spec = ServiceSpec {
             name: name.clone(),
             labels: self.labels(&deploy["labels"]),
@@ -115,8 +114,7 @@ impl Lowering<'_> {
             task,
             ..ServiceSpec::default()
         };
-        spec.labels
-            .extend(is_tied.then(|| (DATA_DIRS_LABEL.to_owned(), "node".to_owned())));
+        std::mem::take(&mut self.tie).state(&mut spec, self.site.is_forced);
         spec.labels.insert(IMAGE_LABEL.to_owned(), image.clone());
         spec.labels
             .extend(is_for_compose.then(|| (COMPOSE_LABEL.to_owned(), "true".to_owned())));

@@ -25,6 +25,9 @@ pub(super) fn of(state: &State, (kind, id): Holder) -> Vec<Claim> {
         | Kind::Volume
         | Kind::ApiToken
         | Kind::StackHistory
+        | Kind::SavedRevision
+        | Kind::PortRule
+        | Kind::LeftTies
         | Kind::Edge
         | Kind::NodeContainers
         | Kind::NodeVolumes

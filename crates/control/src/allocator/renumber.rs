@@ -208,6 +208,9 @@ fn move_user(
         | Kind::Volume
         | Kind::ApiToken
         | Kind::StackHistory
+        | Kind::SavedRevision
+        | Kind::PortRule
+        | Kind::LeftTies
         | Kind::Edge
         | Kind::NodeContainers
         | Kind::NodeVolumes

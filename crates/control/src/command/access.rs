@@ -1,19 +1,18 @@
-//! Compares what a service admits before and after a change, as nodes enforce it: whichever label, option or network states it.
+//! Describes how a change alters what a service admits, as nodes enforce it: whichever label, option or network states it.
 
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
+use model::NetworkName;
 use model::policy::{Clients, Peer, Rule, TaskPolicy};
-use model::spec::policy::{FROM, MODE, TO, rule_texts};
+use model::spec::policy::{FROM, MODE, RESTRICTING};
 use model::spec::{NetworkSpec, PublishSpec, ServiceSpec};
-use model::{Id, NetworkName};
 
-use super::edge::ports::is_on_host;
 use crate::object::Network;
+use crate::restrictions::ports::number;
 use crate::state::State;
-
-/// The labels that restrict a service.
-pub(super) const LABELS: [&str; 4] = [FROM, ServiceSpec::PORTS_FROM, TO, ServiceSpec::RATE];
 
 /// A service with its networks.
 pub(super) struct Access<'a> {
@@ -21,146 +20,48 @@ pub(super) struct Access<'a> {
     networks: Vec<&'a NetworkSpec>,
 }
 
-/// Traffic that was refused, and is admitted.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Loss {
-    /// The label that states such restrictions.
-    label: &'static str,
-    /// Whether a wider restriction remains.
-    pub(super) is_partial: bool,
-    pub(super) text: String,
-}
-
-/// Warnings of the restrictions that an update or a rollback takes from the service `now`. A wider one gets a warning only if the
-/// command `replaces_all` labels, and so has not named that change.
-#[must_use]
-pub fn update_losses(
-    state: &State,
-    now: &ServiceSpec,
-    spec: &ServiceSpec,
-    replaces_all: bool,
-) -> Vec<String> {
-    Access::of(state, now).warnings(&Access::of(state, spec), replaces_all)
-}
-
 impl<'a> Access<'a> {
     pub(super) fn of(state: &'a State, spec: &'a ServiceSpec) -> Self {
-        Self::new(spec, |id| Some(&state.get::<Network>(id)?.spec))
-    }
-
-    pub(super) fn new(
-        spec: &'a ServiceSpec,
-        network: impl Fn(Id) -> Option<&'a NetworkSpec>,
-    ) -> Self {
-        let networks = spec
-            .task
-            .networks
-            .iter()
-            .filter_map(|it| network(it.network))
-            .collect();
-        Self { spec, networks }
-    }
-
-    pub(super) fn is_restricted(&self) -> bool {
-        let has_own = |it: &PublishSpec| it.rate.is_some() || !it.from.is_empty();
-        self.enforced().is_some()
-            || LABELS.iter().any(|it| self.spec.any_label(it).is_some())
-            || self.spec.endpoint.ports.iter().any(has_own)
+        let networks = spec.task.networks.iter();
+        let networks = networks.filter_map(|used| Some(&state.get::<Network>(used.network)?.spec));
+        Self {
+            spec,
+            networks: networks.collect(),
+        }
     }
 
     /// Whether a list of clients holds on one of its networks.
     pub(super) fn has_clients(&self) -> bool {
-        self.enforced().is_some_and(|it| !it.from.is_empty())
+        self.enforced()
+            .is_some_and(|policy| !policy.from.is_empty())
     }
 
-    /// As [`update_losses`]. They also name the labels and ports that go without an effect yet.
-    pub(super) fn warnings(&self, next: &Self, replaces_all: bool) -> Vec<String> {
-        let (now, spec) = (self.spec, next.spec);
-        let (gone, mut warnings): (Vec<_>, Vec<_>) = LABELS
-            .into_iter()
-            .filter(|it| now.any_label(it).is_some() && spec.any_label(it).is_none())
-            .map(|it| (it, next.loses(it).text))
-            .unzip();
-        let falls_back = |label| now.labels.contains_key(label) && !spec.labels.contains_key(label);
-        for loss in self.losses(next) {
-            let is_told = gone.contains(&loss.label) && [FROM, TO].contains(&loss.label)
-                || warnings.contains(&loss.text);
-            if !is_told && (!loss.is_partial || replaces_all || falls_back(loss.label)) {
-                warnings.push(loss.text);
-            }
-        }
-        warnings.extend(
-            self.dropped_rules(next)
-                .filter(|_| replaces_all || gone.contains(&FROM)),
-        );
-        warnings.extend(self.replaced_clients(next, replaces_all));
-        warnings.extend(self.copied_clients(next));
-        let removed = now.endpoint.ports.iter().filter(|old| {
-            (now.rate(old).is_some() || !now.clients(old).is_empty())
-                && !spec
-                    .endpoint
-                    .ports
-                    .iter()
-                    .any(|it| has_same_number(it, old) || has_same_target(it, old))
+    /// The restrictions that end with the `next` spec. Lists that only change are named if the command `replaces_all` labels, and
+    /// so has not named that change itself.
+    pub(super) fn changes(&self, next: &Self, replaces_all: bool) -> Vec<String> {
+        let name = &next.spec.name;
+        let mut lifted = Vec::from(RESTRICTING);
+        lifted.retain(|label| {
+            self.spec.any_label(label).is_some() && next.spec.any_label(label).is_none()
         });
-        warnings.extend(removed.map(|it| {
-            format!(
-                "{} loses its port to {}, which has had a list of clients or a rate limit",
-                now.name, it.target
-            )
-        }));
-        warnings
-    }
-
-    /// All that `next` admits as the successor of this service, and that this one refuses.
-    pub(super) fn losses(&self, next: &Self) -> Vec<Loss> {
-        if is_on_host(next.spec) && self.is_restricted() {
-            return vec![Loss::whole(
-                MODE,
-                format!(
-                    "on the network host, service {} is open to all",
-                    next.spec.name
-                ),
-            )];
-        }
-        let mut losses = self.policy_losses(next);
-        for port in &next.spec.endpoint.ports {
-            // Clients that reach the target by one of its ports gain nothing by another. A new target would have had the labels.
-            let ports = self
-                .spec
-                .endpoint
-                .ports
+        let mut texts = Vec::from_iter(
+            lifted
                 .iter()
-                .filter(|it| has_same_target(it, port));
-            let by_target = ports
-                .map(|it| self.port_losses(it, (next, port)))
-                .min_by_key(Vec::len);
-            let by_target = by_target.unwrap_or_else(|| {
-                let labelled = PublishSpec {
-                    from: model::Sources::default(),
-                    rate: None,
-                    ..port.clone()
-                };
-                self.port_losses(&labelled, (next, port))
-            });
-            losses.extend(self.number_losses(next, port).into_iter().chain(by_target));
+                .map(|label| format!("service {name} loses the restriction {label}")),
+        );
+        if !lifted.contains(&FROM) {
+            texts.extend(self.wider_policy(next, replaces_all));
         }
-        losses
-    }
-
-    /// Warnings of the restricted ports of this service whose numbers pass to another one.
-    pub(super) fn handover_warnings(&self, other: &Self) -> Vec<String> {
-        let losses = other
-            .spec
-            .endpoint
-            .ports
-            .iter()
-            .flat_map(|it| self.number_losses(other, it));
-        losses.map(|it| it.text).collect()
+        if replaces_all || lifted.contains(&FROM) {
+            texts.extend(self.dropped_rules(next));
+        }
+        texts.extend(self.port_changes(next, replaces_all));
+        texts.dedup();
+        texts
     }
 
     /// A warning of the rules that a remaining list lacks: a command may have added them, for clients that are in use.
-    pub(super) fn dropped_rules(&self, next: &Self) -> Option<String> {
+    fn dropped_rules(&self, next: &Self) -> Option<String> {
         if self.spec.any_label(MODE) == Some("audit") && next.spec.any_label(MODE).is_none() {
             let rest = next
                 .enforced()
@@ -190,86 +91,45 @@ impl<'a> Access<'a> {
         })
     }
 
-    /// A warning for each port whose list loses clients that the command has not named: `--publish-add` does not add to it.
-    pub(super) fn replaced_clients(
-        &self,
-        next: &Self,
-        replaces_all: bool,
-    ) -> impl Iterator<Item = String> {
-        next.spec.endpoint.ports.iter().filter_map(move |port| {
-            let mut ports = self.spec.endpoint.ports.iter();
-            let old = ports.find(|it| has_same_number(it, port))?;
-            let (old, new) = (self.spec.clients(old), next.spec.clients(port));
-            (!old.is_empty() && !new.covers(&old) && (replaces_all || !old.covers(&new))).then(
-                || {
-                    format!(
-                        "the port to {} of {} admits {new} in place of {old}",
-                        port.target, next.spec.name
-                    )
-                },
-            )
-        })
-    }
-
-    /// A warning for each further port to a target that has its list: files and Docker's client state none, and inherit it.
-    fn copied_clients(&self, next: &Self) -> impl Iterator<Item = String> {
-        let (old, new) = (&self.spec.endpoint.ports, &next.spec.endpoint.ports);
-        let added = new.iter().filter(|port| {
-            !port.from.is_empty() && old.iter().all(|it| it.published != port.published)
-        });
-        added.filter_map(|port| {
-            let is_open = |it: &PublishSpec| has_same_target(it, port) && it.from.is_empty();
-            let has_closed = old.iter().any(is_open) && !new.iter().any(is_open);
-            let mut kept = old.iter().filter(|it| has_closed || new.contains(it));
-            kept.find(|it| has_same_target(it, port) && it.from == port.from)?;
-            Some(format!("port {} admits only {}, like the other port to {}: netctl's --publish-add with from=any opens it", port.published?, port.from, port.target))
-        })
-    }
-
     fn enforced(&self) -> Option<TaskPolicy> {
-        TaskPolicy::new(String::new(), Some(self.spec), &self.networks).filter(|it| !it.is_audit)
+        TaskPolicy::new(String::new(), Some(self.spec), &self.networks)
+            .filter(|policy| !policy.is_audit)
     }
 
-    fn policy_losses(&self, next: &Self) -> Vec<Loss> {
+    /// The clients and destinations that the policy of `next` admits in addition.
+    fn wider_policy(&self, next: &Self, replaces_all: bool) -> Vec<String> {
         let (Some(old), name) = (self.enforced(), &next.spec.name) else {
             return Vec::new();
         };
         if next.spec.any_label(MODE) == Some("audit") {
-            return vec![Loss::whole(
-                MODE,
-                format!("the policy of service {name} is no longer enforced"),
+            return vec![format!(
+                "the policy of service {name} is no longer enforced"
             )];
         }
         let new = next.enforced();
-        let mut losses = Vec::from_iter(
-            match (&old.to, new.as_ref().and_then(|it| it.to.as_ref())) {
-                (Some(_), None) => Some(next.loses(TO)),
-                (Some(old), Some(new)) => added(old, new).map(|it| {
-                    Loss::partial(
-                        TO,
-                        format!("service {name} reaches more destinations: {it}"),
-                    )
-                }),
-                (None, _) => None,
-            },
+        let destinations = old
+            .to
+            .as_ref()
+            .zip(new.as_ref().and_then(|policy| policy.to.as_ref()));
+        let destinations = destinations
+            .and_then(|(old, new)| added(old, new))
+            .filter(|_| replaces_all);
+        let mut texts = Vec::from_iter(
+            destinations.map(|rules| format!("service {name} reaches more destinations: {rules}")),
         );
-        for network in next.networks.iter().map(|it| &it.name) {
+        for network in next.networks.iter().map(|network| &network.name) {
             let Some((source, before)) = self.clients_before(&old, next, network) else {
                 continue;
             };
-            losses.extend(match new.as_ref().and_then(|it| it.from.get(network)) {
-                Some(rules) if opens(&before, rules) => Some(Loss::whole(FROM, format!("service {name} admits all clients"))),
-                Some(rules) => added(&before, rules).map(|it| Loss::partial(FROM, format!("service {name} admits more clients: {it}"))),
-                None => Some(Loss::whole(FROM, format!("service {name} loses the list of clients of network {source}: {network} has none"))),
+            texts.extend(match new.as_ref().and_then(|policy| policy.from.get(network)) {
+                Some(rules) if opens(&before, rules) => Some(format!("service {name} admits all clients")),
+                Some(rules) => added(&before, rules)
+                    .filter(|_| replaces_all)
+                    .map(|rules| format!("service {name} admits more clients: {rules}")),
+                None => Some(format!("service {name} loses the list of clients of network {source}: {network} has none")),
             });
         }
-        let is_open_to_nodes = old.guards_ingress()
-            && !new.is_some_and(|it| it.guards_ingress())
-            && next.spec.endpoint.needs_ingress();
-        if is_open_to_nodes && losses.iter().all(|it| it.label != FROM) {
-            losses.push(next.loses(FROM));
-        }
-        losses
+        texts
     }
 
     /// The rules that a network of `next` is measured against, and the network that has had them. A new one replaces a guarded one that
@@ -297,71 +157,40 @@ impl<'a> Access<'a> {
         Some((source, old.from.values().flatten().cloned().collect()))
     }
 
-    fn number_losses(&self, next: &Self, port: &PublishSpec) -> Vec<Loss> {
-        let ports = self
-            .spec
-            .endpoint
-            .ports
-            .iter()
-            .filter(|it| has_same_number(it, port));
-        ports
-            .flat_map(|it| self.port_losses(it, (next, port)))
-            .collect()
-    }
-
-    fn port_losses(&self, old: &PublishSpec, (next, new): (&Self, &PublishSpec)) -> Vec<Loss> {
-        let port = format!(
-            "port {} of {}",
-            new.published.unwrap_or(new.target),
-            next.spec.name
-        );
-        let (from, rate) = (next.spec.clients(new), next.spec.rate(new));
-        let clients = (!self.spec.clients(old).covers(&from)).then(|| Loss {
-            label: ServiceSpec::PORTS_FROM,
-            is_partial: !new.from.is_empty() || old.from.is_empty() && !from.is_empty(),
-            text: if from.is_empty() {
-                format!("{port} loses its list of clients, and is open to all")
-            } else {
-                format!("{port} admits more clients: {from}")
-            },
-        });
-        let rate = self.spec.rate(old).and_then(|old| match rate {
-            None => Some(Loss::whole(
-                ServiceSpec::RATE,
-                format!("{port} loses its rate limit"),
-            )),
-            Some(new) if new.exceeds(old) => Some(Loss::partial(
-                ServiceSpec::RATE,
-                format!("the rate limit of {port} rises from {old} to {new}"),
-            )),
-            Some(_) => None,
-        });
-        clients.into_iter().chain(rate).collect()
-    }
-
-    fn loses(&self, label: &'static str) -> Loss {
-        Loss::whole(
-            label,
-            format!("service {} loses the restriction {label}", self.spec.name),
-        )
-    }
-}
-
-impl Loss {
-    const fn whole(label: &'static str, text: String) -> Self {
-        Self {
-            label,
-            is_partial: false,
-            text,
+    /// The numbers that both specs publish, and whose clients or rates differ.
+    fn port_changes(&self, next: &Self, replaces_all: bool) -> Vec<String> {
+        let old_ports = self.spec.endpoint.ports.iter();
+        let old_ports =
+            BTreeMap::from_iter(old_ports.filter_map(|port| Some((number(port)?, port))));
+        let mut texts = Vec::new();
+        for new in &next.spec.endpoint.ports {
+            let Some(((number, _), old)) =
+                number(new).and_then(|number| old_ports.get_key_value(&number))
+            else {
+                continue;
+            };
+            let port = format!("port {number} of {}", next.spec.name);
+            let (had, has) = (self.spec.clients(old), next.spec.clients(new));
+            let [gains, loses] = [!had.covers(&has), !has.covers(&had)];
+            // `--publish-add` replaces a list, where an operator may have meant to add to it.
+            if gains && has.is_empty() {
+                texts.push(format!(
+                    "{port} loses its list of clients, and is open to all"
+                ));
+            } else if !had.is_empty() && (gains && loses || replaces_all && (gains || loses)) {
+                texts.push(format!("{port} admits {has} in place of {had}"));
+            }
+            match (self.spec.rate(old), next.spec.rate(new)) {
+                (Some(_), None) => texts.push(format!("{port} loses its rate limit")),
+                (Some(had), Some(has)) if replaces_all && has.exceeds(had) => {
+                    texts.push(format!(
+                        "the rate limit of {port} rises from {had} to {has}"
+                    ));
+                }
+                _ => {}
+            }
         }
-    }
-
-    const fn partial(label: &'static str, text: String) -> Self {
-        Self {
-            label,
-            is_partial: true,
-            text,
-        }
+        texts
     }
 }
 
@@ -391,74 +220,8 @@ pub(super) fn has_same_target(one: &PublishSpec, other: &PublishSpec) -> bool {
 #[must_use]
 pub fn changes_access(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     old.endpoint.ports != new.endpoint.ports
-        || LABELS
+        || RESTRICTING
             .iter()
             .chain(&[MODE])
             .any(|it| old.any_label(it) != new.any_label(it))
-}
-
-/// A release's `own` list with the rules that another one has gained from `old` to `new`, and without those that it has lost.
-fn copy_rules(own: &str, old: &str, new: &str) -> String {
-    let [own, old, new] = [own, old, new].map(|it| Vec::from_iter(rule_texts(it)));
-    let kept = own
-        .iter()
-        .filter(|it| !old.contains(it) || new.contains(it));
-    let gained = new
-        .iter()
-        .filter(|it| !old.contains(it) && !own.contains(it));
-    let list = Vec::from_iter(kept.chain(gained).copied()).join(", ");
-    if list.is_empty() {
-        "none".to_owned()
-    } else {
-        list
-    }
-}
-
-/// Gives `spec` the restrictions, closed ports and plain labels in which `new` differs from `old`.
-pub(super) fn copy_restrictions(spec: &mut ServiceSpec, old: &ServiceSpec, new: &ServiceSpec) {
-    let names = old
-        .labels
-        .keys()
-        .chain(new.labels.keys())
-        .map(String::as_str);
-    let names = names
-        .filter(|it| !it.starts_with("netd."))
-        .chain(LABELS)
-        .chain([MODE]);
-    for name in names.filter(|it| old.labels.get(*it) != new.labels.get(*it)) {
-        let (own, old, new) = (
-            spec.labels.remove(name),
-            old.labels.get(name),
-            new.labels.get(name),
-        );
-        let value = match new {
-            Some(new) if [FROM, TO].contains(&name) && own.as_ref() != old => {
-                own.map(|own| copy_rules(&own, old.map_or("", String::as_str), new))
-            }
-            _ => new.cloned(),
-        };
-        spec.labels.extend(value.map(|it| (name.to_owned(), it)));
-    }
-    let key = |it: &PublishSpec| (it.published.ok_or(it.target), it.protocol);
-    let find = |all: &ServiceSpec, port: &PublishSpec| {
-        let ports = || all.endpoint.ports.iter();
-        ports()
-            .find(|it| key(it) == key(port))
-            .or_else(|| ports().find(|it| (it.target, it.protocol) == (port.target, port.protocol)))
-            .cloned()
-    };
-    let is_closed = |old: PublishSpec| new.endpoint.ports.iter().all(|it| key(it) != key(&old));
-    spec.endpoint
-        .ports
-        .retain(|it| !find(old, it).is_some_and(is_closed));
-    for port in &mut spec.endpoint.ports {
-        if let Some((old, new)) = find(old, port).zip(find(new, port)) {
-            if old.from != new.from {
-                port.from = new.from;
-            }
-            if old.rate != new.rate {
-                port.rate = new.rate;
-            }
-        }
-    }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use model::Id;
 use model::policy::{Destination, Peer, Rule};
 use model::spec::policy::{FROM, Policy};
 use model::spec::{Mode, PublishSpec, ServiceSpec};
+use model::{Id, Port};
 
 use super::access::{Access, has_same_number, has_same_target};
 use crate::lost::restricts;
@@ -15,21 +15,21 @@ use crate::state::State;
 /// Most ports in a warning.
 const MAX_PORTS: usize = 20;
 
-/// Warnings for a creation or an update. `state` has the service as it was, and `spec` the identifiers of that state.
-#[must_use]
-pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
+/// Warnings for an update of the `old` service. An amendment leaves its unfinished update alone.
+pub(super) fn of_update(
+    state: &State,
+    old: &Service,
+    spec: &ServiceSpec,
+    is_amendment: bool,
+) -> Vec<String> {
     let (name, mut warnings) = (&spec.name, Vec::new());
-    let Some(old) = state.named::<Service>(name.as_str()) else {
-        return Vec::from_iter(unguarded_targets(state, None, spec));
-    };
     warnings.extend(crate::backups::exclusions(state, spec));
-    if super::service::only_restricts_release(old, spec) {
+    if is_amendment && super::changes_access(&old.spec, spec) {
         warnings.push(format!(
             "service {name} is being updated: a rollback undoes that update, and keeps this change; if it is paused, `service update --force` resumes it"
         ));
     }
     warnings.extend(idle_removals(state, &old.spec, spec));
-    warnings.extend(unguarded_targets(state, Some(&old.spec), spec));
     if spec.mode.is_job()
         && old.runs.is_none()
         && old.spec.task == spec.task
@@ -48,7 +48,7 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     warnings.extend(lasting_connections(&old.spec, spec));
     let mut kept = running.iter().flat_map(|it| old.kept_targets(it));
     if old.spec != *spec
-        && !super::service::only_restricts_release(old, spec)
+        && !is_amendment
         && let Some(((port, _), target)) =
             kept.find(|kept| spec.endpoint.ports.iter().all(|it| it.target != kept.1))
     {
@@ -101,34 +101,32 @@ pub fn disruption_warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     warnings
 }
 
-/// A warning of a port by which all clients reach a service with a list, if either is new.
-pub(super) fn unguarded_targets(
-    state: &State,
-    old: Option<&ServiceSpec>,
-    new: &ServiceSpec,
-) -> Option<String> {
-    let guarded = old.filter(|it| Access::of(state, it).has_clients());
-    let is_known = |port: &PublishSpec| {
-        let mut ports = guarded.iter().flat_map(|it| &it.endpoint.ports);
-        ports.any(|it| has_same_target(it, port))
-    };
-    let ports = new.endpoint.ports.iter();
-    let open = ports.filter(|it| new.clients(it).is_empty() && !is_known(it));
-    let targets = BTreeSet::from_iter(open.map(|it| it.target));
+/// The warning of the ports by which all clients reach a service with a list.
+pub(super) fn unguarded(spec: &ServiceSpec, targets: &BTreeSet<Port>) -> String {
     let targets =
         Vec::from_iter(targets.iter().take(MAX_PORTS).map(ToString::to_string)).join(", ");
-    (!targets.is_empty() && Access::of(state, new).has_clients()).then(|| {
-        format!("{FROM} of {} does not cover its published port to {targets}, which is open to all tasks and machines: see `from` and {}", new.name, ServiceSpec::PORTS_FROM)
-    })
+    format!(
+        "{FROM} of {} does not cover its published port to {targets}, which is open to all tasks and machines: see `from` and {}",
+        spec.name,
+        ServiceSpec::PORTS_FROM
+    )
 }
 
 /// Those warnings for the members of a network that has got its first list.
 pub(super) fn unguarded_members(state: &State, network: Id) -> Vec<String> {
     let specs = state.all::<Service>().map(|it| &it.spec);
     let members = specs.filter(|it| it.task.networks.iter().any(|it| it.network == network));
-    members
-        .filter_map(|it| unguarded_targets(state, None, it))
-        .collect()
+    let warnings = members.filter_map(|spec| {
+        let open = spec
+            .endpoint
+            .ports
+            .iter()
+            .filter(|port| spec.clients(port).is_empty());
+        let targets = BTreeSet::from_iter(open.map(|port| port.target));
+        (!targets.is_empty() && Access::of(state, spec).has_clients())
+            .then(|| unguarded(spec, &targets))
+    });
+    warnings.collect()
 }
 
 /// A warning of a port that loses clients. Nodes check its list when a flow begins.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use ipnetwork::IpNetwork;
 use model::Id;
 
-use super::CommandError;
+use super::{BadEdge, CommandError};
 use crate::draft::Draft;
 use crate::object::{Edge, FloatingAddress, Meta, Network, Node};
 
@@ -19,38 +19,6 @@ use crate::object::{Edge, FloatingAddress, Meta, Network, Node};
 const MAX_ADDRESSES: usize = 256;
 /// Maximum number of blocks: each change sends all of them to every node.
 const MAX_BLOCKS: usize = 10_000;
-
-/// A command about the edge is refused.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadEdge {
-    /// No host can have the address.
-    #[error("{0} is not an address that clients can reach")]
-    Unreachable(IpAddr),
-    /// A node or a network has the address.
-    #[error("address {0} belongs to {1}: choose a free one of the nodes' network")]
-    Used(IpAddr, String),
-    /// The address exists.
-    #[error("address {0} exists already")]
-    Exists(IpAddr),
-    /// The address does not exist.
-    #[error("address {0} not found")]
-    NoAddress(IpAddr),
-    /// The address has no single holder.
-    #[error("address {0} is on all nodes, and cannot move")]
-    OnAll(IpAddr),
-    /// A change of a node would take an address from its clients, or open a private port on it.
-    #[error("{0}: to do that all the same, use `netctl node update`")]
-    Stranded(String),
-    /// The kernel allows no such name.
-    #[error("`{0}` is not the name of an interface")]
-    Interface(String),
-    /// The prefix has no block of its own.
-    #[error("block {0} not found: see `netctl block ls`")]
-    NoBlock(IpNetwork),
-    /// The block would close all published ports.
-    #[error("{0} would block every client: restrict a port with `from` instead")]
-    Everybody(IpNetwork),
-}
 
 /// Creates a floating address.
 ///

@@ -1,11 +1,21 @@
 //! Errors of commands.
 
+mod address;
+mod edge;
+mod stack;
+mod upkeep;
+mod volume;
+
 use ipnetwork::IpNetwork;
 use model::spec::{BadCluster, BadConfig, BadDataName, BadNetwork, BadSecret, BadService};
 use model::{BadName, Family, Id, Port, PublishMode, ServiceName};
 
-use super::BadEdge;
-use super::{BadAddress, StackRefusal, VolumeRefusal};
+pub use self::address::BadAddress;
+pub use self::edge::BadEdge;
+pub use self::stack::StackRefusal;
+pub use self::upkeep::UpkeepRefusal;
+pub use self::volume::VolumeRefusal;
+use super::finding::Finding;
 use crate::object::Kind;
 use crate::state::{FindError, Refusal};
 use crate::template::BadTemplate;
@@ -43,7 +53,7 @@ pub enum CommandError {
     #[error(transparent)]
     Schedule(#[from] crate::schedule::BadSchedule),
     #[error(transparent)]
-    Upkeep(#[from] super::UpkeepRefusal),
+    Upkeep(#[from] UpkeepRefusal),
     /// The token's name is invalid.
     #[error(transparent)]
     TokenName(BadDataName),
@@ -63,6 +73,9 @@ pub enum CommandError {
     #[error(transparent)]
     Log(#[from] model::spec::BadLog),
 
+    /// A rule of admission forbids the change. All findings are refusals.
+    #[error("{}", Vec::from_iter(.0.iter().map(ToString::to_string)).join("; "))]
+    NotAdmitted(Vec<Finding>),
     /// A stack cannot be deployed or rolled back.
     #[error(transparent)]
     Stack(#[from] StackRefusal),
@@ -80,6 +93,9 @@ pub enum CommandError {
     /// A replicated service cannot become a global one, nor a job.
     #[error("service mode change is not allowed")]
     ModeChange,
+    /// A global service has no number of replicas.
+    #[error("scale can only be used with replicated or replicated-job mode")]
+    GlobalScale,
     /// A service keeps its name.
     #[error("renaming services is not supported")]
     Rename,
@@ -305,6 +321,7 @@ impl CommandError {
             | Self::NodeEncrypts { .. }
             | Self::LastManager
             | Self::Volume(_)
+            | Self::NotAdmitted(_)
             | Self::Upkeep(_)
             | Self::FixedAddress(_)
             | Self::NoLock
@@ -345,6 +362,7 @@ impl CommandError {
             | Self::Smaller { .. }
             | Self::OtherFamily { .. }
             | Self::OnlyLabels
+            | Self::GlobalScale
             | Self::Fixed => CommandErrorKind::InvalidArgument,
         }
     }

@@ -1,8 +1,8 @@
-//! Warnings for labels that look like netd's and have no meaning.
+//! Labels that look like netd's and have no meaning.
 
 use model::spec::{ServiceSpec, policy};
 
-use crate::{API_LABEL, Network, ScopeLabel, State, backups, rebalancer};
+use crate::{API_LABEL, ScopeLabel, backups, rebalancer};
 
 /// The labels of services that netd reads. `netd.tags.PORT` is the only family.
 const KNOWN: [&str; 25] = [
@@ -44,34 +44,22 @@ fn is_unknown(label: &str) -> bool {
     is_meant_for_netd(label) && !label.starts_with("netd.tags.") && !KNOWN.contains(&label)
 }
 
-/// Warnings of the restrictions of a service and its networks that are misspelt, that another label hides, or that have a prefix, as `com.netd.allow.from`.
-pub(super) fn idle_restrictions(state: &State, spec: &ServiceSpec) -> Vec<String> {
-    let networks = spec
-        .task
-        .networks
-        .iter()
-        .filter_map(|it| state.get::<Network>(it.network));
-    let of_networks =
-        networks.flat_map(|it| it.spec.driver_options.keys().chain(it.spec.labels.keys()));
-    let names = spec
-        .labels
-        .keys()
-        .chain(spec.task.process.labels.keys())
-        .chain(of_networks);
-    let idle = names
-        .clone()
-        .filter(|it| is_meant_for_netd(it) && !it.starts_with("netd."));
-    let lists = [policy::FROM, policy::TO, ServiceSpec::PORTS_FROM].into_iter();
-    let misspelt = names.filter(|label| {
-        let restricts = ["rate", "limit", "from", "form", "low.", "polic"]
-            .iter()
-            .any(|it| label.contains(it));
-        restricts && label.starts_with("netd.") && is_unknown(label)
-    });
-    idle.map(|it| format!("{it} restricts nothing: netd's labels and options begin with `netd.`"))
-        .chain(misspelt.map(|it| format!("{it} restricts nothing: netd knows no such label")))
-        .chain(lists.filter_map(|it| hidden(spec, it)))
-        .collect()
+/// The labels of a service that are a restricting one after a prefix, as `com.netd.allow.from`, each with that one.
+pub(super) fn prefixed_restrictions(
+    spec: &ServiceSpec,
+) -> impl Iterator<Item = (&str, &'static str)> {
+    let labels = spec.labels.keys().chain(spec.task.process.labels.keys());
+    labels.filter_map(|label| {
+        let is_meant = |meant: &&str| {
+            label
+                .strip_suffix(meant)
+                .is_some_and(|prefix| prefix.ends_with('.'))
+        };
+        Some((
+            label.as_str(),
+            policy::RESTRICTING.into_iter().find(is_meant)?,
+        ))
+    })
 }
 
 fn hidden(spec: &ServiceSpec, label: &str) -> Option<String> {
@@ -116,13 +104,5 @@ mod tests {
             panic!("{:?}", warnings(&spec));
         };
         assert!(warning.starts_with("the label netd.polcy of web"));
-
-        spec.labels
-            .insert("netd.alow.form".to_owned(), "none".to_owned());
-        let idle = idle_restrictions(&State::default(), &spec);
-        assert!(
-            idle.concat()
-                .starts_with("netd.alow.form restricts nothing")
-        );
     }
 }

@@ -20,9 +20,10 @@ use crate::state::{FindError, Refusal, State};
 ///
 /// # Errors
 /// When the spec is invalid, the name is taken, or there is another ingress network.
-pub fn create_network(draft: &mut Draft, spec: NetworkSpec) -> Result<Id, CommandError> {
+pub fn create_network(draft: &mut Draft, mut spec: NetworkSpec) -> Result<Id, CommandError> {
     /// The eBPF map of networks has room for so many, besides those of a node itself.
     const LIMIT: u64 = 8000;
+    crate::restrictions::take_lifted_list(&mut spec);
     spec.check()?;
     let wanted = draft.tables.networks.len() as u64 + 1;
     if wanted > LIMIT {

@@ -148,7 +148,7 @@ pub fn update_node(
         super::takeover::check_pins(draft, &service.spec, Some(&next))?;
     }
     if spec.availability == model::spec::Availability::Drain {
-        let services = crate::volumes::directories::tied_to(draft, id);
+        let services = crate::volumes::ties::tied_to(draft, id);
         if node.is_present() && node.spec.availability != spec.availability && !services.is_empty()
         {
             let node = draft.node_name(id);
@@ -189,6 +189,7 @@ pub fn remove_node(draft: &mut Draft, id: Id, removal: Removal) -> Result<(), Co
     }
     draft.remove::<Node>(id);
     draft.remove::<NodeVolumes>(id);
+    crate::volumes::ties::forget_left(draft, &node);
     super::policy::note_lost_records(draft);
     super::volume::forget_contender(draft, id, None);
     revoke_keys(draft);

@@ -3,12 +3,12 @@
 use model::FIRST_EPHEMERAL;
 use model::Id;
 use model::policy::{Clients, Destination, Rule};
-use model::spec::policy::{FROM, MODE, Policy, TO};
+use model::spec::policy::{ANY, FROM, MODE, Policy, TO};
 use model::spec::{NetworkSpec, ServiceSpec};
 
 use super::{CommandError, labels};
 use crate::draft::Draft;
-use crate::object::{Network, Service, StackHistory};
+use crate::object::{Network, Service};
 use crate::state::State;
 
 /// Prefixes of the options in which netd keeps Docker's settings of a network.
@@ -59,7 +59,7 @@ pub(super) fn note_lost_records(draft: &mut Draft) {
     }
 }
 
-/// Gives a network the list of clients that `change` makes of its present one, if it makes any; an empty text removes the list.
+/// Gives a network the list of clients that `change` makes of its present one, if it makes any; an empty text or `any` removes the list.
 /// Returns warnings of the members with lists of their own that admit more clients, or still those of a removed rule.
 ///
 /// # Errors
@@ -76,6 +76,7 @@ pub fn change_network_clients(
     let Some(list) = change(stated.or(implied.as_ref())) else {
         return Ok(Vec::new());
     };
+    let list = if list == ANY { String::new() } else { list };
     let rules = |it: &NetworkSpec| {
         Policy::of_network(it)
             .unwrap_or_default()
@@ -120,7 +121,6 @@ pub fn change_network_clients(
     }
     let audited = members().filter(|it| it.any_label(MODE) == Some("audit"));
     warnings.extend(audited.map(|it| format!("{} is under audit, and refuses nothing", it.name)));
-    keep_in_rollback(draft, id, &spec);
     draft.change(id, |it: &mut Network| it.spec = spec);
     if implied.is_none() {
         warnings.extend(super::disruptions::unguarded_members(draft, id));
@@ -128,28 +128,8 @@ pub fn change_network_clients(
     Ok(warnings)
 }
 
-/// Gives the `next` list of a network to the saved revision of its stack, unless the last deploy has changed that network.
-/// The revision keeps a list that is removed, and a rollback then needs `force`.
-fn keep_in_rollback(draft: &mut Draft, id: Id, next: &NetworkSpec) {
-    let is_lifted = !next.driver_options.contains_key(FROM);
-    let history = crate::stack_of(&next.labels).and_then(|it| draft.named::<StackHistory>(it));
-    if let Some((history, now)) = history
-        .map(|it| it.id)
-        .zip(draft.get::<Network>(id).cloned())
-    {
-        draft.change(history, |it: &mut StackHistory| {
-            let mut saved = it.previous.iter_mut().flat_map(|it| &mut it.networks);
-            match saved.find(|it| it.spec == now.spec) {
-                Some(_) if is_lifted => it.changed_by_others.push(next.name.to_string()),
-                Some(saved) => saved.spec = next.clone(),
-                None => {}
-            }
-        });
-    }
-}
-
 /// Warnings of the networks whose lists undo that of a service.
-pub(super) fn wider_networks(state: &State, spec: &ServiceSpec) -> Vec<String> {
+fn wider_networks(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let (name, policy) = (&spec.name, Policy::of_service(spec).unwrap_or_default());
     let mut warnings = Vec::new();
     for (own, network) in policy
@@ -319,31 +299,6 @@ pub fn orphaned_rules(state: &State, gone: &ServiceSpec, coming: &[ServiceSpec])
         unmatched(state, owner, Some(named.collect()), coming)
     });
     warnings.collect()
-}
-
-/// The lists of clients that `docker stack deploy` of a stack cannot change, by the names of their owners.
-pub(super) fn foreign_lists<'a>(
-    state: &'a State,
-    stack: &str,
-) -> Vec<(&'a str, Vec<Rule<Clients>>)> {
-    let services = state
-        .all::<Service>()
-        .map(|it| &it.spec)
-        .filter(|it| crate::stack_of(&it.labels) != Some(stack));
-    let services =
-        services.filter_map(|it| Some((it.name.as_str(), Policy::of_service(it).ok()?.from?)));
-    let networks = state
-        .all::<Network>()
-        .filter_map(|it| Some((it.spec.name.as_str(), Policy::of_network(&it.spec).ok()??)));
-    services.chain(networks).collect()
-}
-
-/// Whether a rule other than `*` names this service.
-pub(super) fn names_client(rules: &[Rule<Clients>], client: &ServiceSpec) -> bool {
-    let name = client.name.as_str().to_ascii_lowercase();
-    rules
-        .iter()
-        .any(|it| !it.peer.is_any() && it.peer.matches(&name))
 }
 
 /// A warning for each rule that names no service.

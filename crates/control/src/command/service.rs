@@ -1,4 +1,4 @@
-//! Services.
+//! Checks that a service's spec is valid, and stores it. Only [`super::admission`] creates and changes services.
 
 mod addresses;
 mod api_label;
@@ -8,169 +8,114 @@ pub(super) mod log;
 mod runs;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::{discriminant, replace};
+use std::mem::replace;
 
 use model::spec::policy::Policy;
 use model::spec::{DataFile, FailureAction, ServiceSpec};
 use model::steering::Handover;
 use model::{Id, Port, Protocol, PublishMode};
 
-use super::access::copy_restrictions;
-use super::{CommandError, check_version};
+use super::{CommandError, UpkeepRefusal};
+use crate::change::{SpecChange, classify, copy_label};
 use crate::draft::Draft;
-use crate::object::{Config, Kind, Network, Secret, Service, Stored, Update, UpdateState};
-use crate::template;
-use crate::volumes::{directories, unnamed};
+use crate::object::{
+    Config, LeftTies, Network, PrunedService, Secret, Service, StackHistory, Stored,
+    UnnamedVolumes, Update, UpdateState, stack_of,
+};
+use crate::restrictions::ports;
+use crate::volumes::{ties, unnamed};
+use crate::{format9, releases, template};
 
-pub use addresses::BadAddress;
 pub use runs::run_job;
 
-/// Source of the new spec in an update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rollback {
-    /// The spec in the request.
-    None,
-    /// The service's spec before its last change; the one in the request is ignored.
-    Previous,
-}
-
-/// Creates a service and returns its identifier.
-///
-/// # Errors
-/// When the spec is invalid, its name or a port is taken, or it refers to a missing object.
-pub fn create_service(draft: &mut Draft, spec: ServiceSpec) -> Result<Id, CommandError> {
-    let id = draft.new_id();
-    check(draft, id, &spec)?;
-    draft.check_name((Kind::Service, id), spec.name.as_str())?;
-    let earlier = unnamed::left_for(draft, &spec).cloned();
+/// Stores a new service. It gets the unnamed volumes of an `earlier` one with its name.
+pub(super) fn create(
+    draft: &mut Draft,
+    id: Id,
+    spec: ServiceSpec,
+    earlier: Option<UnnamedVolumes>,
+) -> Result<(), CommandError> {
     let mut service = Service::new(id, spec);
     service.runs = runs::of(draft, None, &service.spec)?;
     if let Some(earlier) = earlier {
         (service.predecessor, service.unnamed_volumes) = (Some(earlier.holder), earlier.paths);
     }
-    super::stack::note_creation(draft, &service.spec);
+    let spec = &service.spec;
+    ports::follow(draft, None, Some(spec));
+    if let Some(left) = draft.named::<LeftTies>(spec.name.as_str()) {
+        draft.remove::<LeftTies>(left.id);
+    }
+    format9::forget_left_ties(draft, spec);
+    let history = stack_of(&spec.labels).and_then(|stack| draft.named::<StackHistory>(stack));
+    if let Some(history) = history.filter(|history| !history.removed_services.is_empty()) {
+        draft.change(history.id, |history: &mut StackHistory| {
+            history
+                .removed_services
+                .retain(|removed| removed.spec.name != spec.name);
+        });
+    }
     draft.put(service);
-    Ok(id)
+    Ok(())
 }
 
-/// Changes a service's spec. An update in progress ends, unless only the replicas change. As in Swarm, a job runs again even if its spec stays the same, so
-/// this is only for requests of clients. A scheduled job runs only if the update is forced.
-///
-/// # Errors
-/// As for [`create_service`], and when the name or the kind of mode would change.
-pub fn update_service(
+/// Whether a change leaves the service's update alone. A new update would forget the failures of an unfinished one, spread a bad
+/// release, and make that the one to roll back to.
+pub(super) fn is_amendment(before: &Service, spec: &ServiceSpec) -> bool {
+    use UpdateState::{Paused, RollbackPaused, Updating};
+    let state = before.update.as_ref().map(|update| update.state);
+    let is_unfinished = matches!(state, Some(Updating | Paused | RollbackPaused));
+    match classify(&before.spec, spec) {
+        SpecChange::Handover => true,
+        SpecChange::Access => is_unfinished,
+        // A scale to 0 stops the update, and one that gathers or spreads unnamed volumes replaces tasks.
+        SpecChange::Scale => {
+            is_unfinished
+                && spec.mode.tasks_at_a_time(1) > 0
+                && (before.unnamed_volumes.is_empty()
+                    || unnamed::passes_on(spec) == unnamed::passes_on(&before.spec))
+        }
+        SpecChange::None | SpecChange::Labels | SpecChange::Restart | SpecChange::Release => false,
+    }
+}
+
+/// Stores the spec of an update. As in Swarm, a job runs again even if its spec stays the same; a scheduled job runs only if the
+/// update is forced.
+pub(super) fn update(
     draft: &mut Draft,
-    id: Id,
-    version: u64,
+    before: &Service,
     spec: ServiceSpec,
-    rollback: Rollback,
 ) -> Result<(), CommandError> {
-    let before = draft.existing::<Service>(id)?;
-    let spec = match rollback {
-        Rollback::None => spec,
-        Rollback::Previous => {
-            let previous = before
-                .previous
-                .as_deref()
-                .filter(|it| !it.is_step_of_move())
-                .cloned();
-            previous.ok_or(CommandError::NoPrevious { service: id })?
-        }
-    };
-    let is_forced = rollback == Rollback::None && spec.task.force > before.spec.task.force;
-    let spec = api_label::replacing_tasks(&before.spec, spec);
-    check(draft, id, &spec)?;
-    if discriminant(&spec.mode) != discriminant(&before.spec.mode) {
-        return Err(CommandError::ModeChange);
+    if !is_amendment(before, &spec) {
+        return release(draft, before, spec, false);
     }
-    if spec.name != before.spec.name {
-        return Err(CommandError::Rename);
-    }
-    check_version(&*before, version)?;
-    let (runs, now) = (runs::of(draft, Some(&before), &spec)?, draft.time());
-    if is_forced && runs.is_some() && spec.mode.tasks_at_a_time(1) == 0 {
-        return Err(super::UpkeepRefusal::Suspended(spec.name).into());
-    }
-    let is_rollback = rollback == Rollback::Previous && !spec.mode.is_job();
-    let update = is_rollback.then(|| Update {
-        state: UpdateState::RollbackStarted,
-        started: draft.time(),
-        ended: None,
-        message: "manually requested rollback".to_owned(),
-    });
-    if rollback == Rollback::None && leaves_update_alone(&before, &spec) {
-        draft.change(id, |service: &mut Service| {
-            service
-                .previous
-                .iter_mut()
-                .for_each(|it| it.mode = spec.mode);
-            service.spec = spec;
-        });
-        return Ok(());
-    }
-    if rollback == Rollback::None && only_hands_over(&before.spec, &spec) {
-        draft.change(id, |service: &mut Service| {
-            // A rollback must not switch them back.
-            if let Some(previous) = &mut service.previous {
-                previous.labels.remove(Handover::LABEL);
-                let label = spec.labels.get_key_value(Handover::LABEL);
-                let label = label.map(|(name, value)| (name.clone(), value.clone()));
-                previous.labels.extend(label);
+    draft.change(before.id, |service: &mut Service| {
+        if let Some(previous) = &mut service.previous {
+            copy_label(&mut previous.labels, &spec.labels, Handover::LABEL);
+            if spec.mode != before.spec.mode {
+                previous.mode = spec.mode;
             }
-            service.spec = spec;
-        });
-        return Ok(());
-    }
-    super::stack::note_ports(draft, &before.spec, Some(&spec));
-    if rollback == Rollback::None && only_restricts_release(&before, &spec) {
-        draft.change(id, |service: &mut Service| {
-            service
-                .previous
-                .iter_mut()
-                .for_each(|it| copy_restrictions(it, &before.spec, &spec));
-            // Only a new task gives up a port in host mode.
-            let [old, new] = [&before.spec, &spec].map(|it| {
-                it.endpoint
-                    .ports
-                    .iter()
-                    .filter(|it| it.mode == PublishMode::Host)
-                    .count()
-            });
-            service.generation += u64::from(old != new);
-            service.has_audit_gap &=
-                Policy::of_service(&spec).ok() == Policy::of_service(&before.spec).ok();
-            service.spec = spec;
-        });
-        return Ok(());
-    }
-    unnamed::follow_update(draft, &before, &spec);
-    draft.change(id, |service: &mut Service| {
-        service.update = update;
-        service.runs = runs;
-        let has_tasks = spec.mode.tasks_at_a_time(1) > 0;
-        if service.runs.is_none() || !has_tasks {
-            service.iteration += u64::from(spec.mode.is_job());
-        } else if is_forced {
-            service.start_run(now);
         }
-        if spec == service.spec {
-            return;
-        }
-        service.has_audit_gap = service.has_audit_gap
-            && Policy::of_service(&spec).ok() == Policy::of_service(&service.spec).ok();
-        service.generation += 1;
-        service.previous = Some(Box::new(replace(&mut service.spec, spec)));
+        set_spec(service, spec);
     });
     Ok(())
 }
 
-/// Restarts or scales a service, so that a rollback still undoes its last update.
-///
-/// # Errors
-/// As for [`update_service`].
-pub fn adjust_service(draft: &mut Draft, id: Id, spec: ServiceSpec) -> Result<(), CommandError> {
-    let before = draft.existing::<Service>(id)?;
-    update_service(draft, id, before.meta.version, spec, Rollback::None)?;
+/// Stores an earlier spec. Its tasks follow the service's rule for rollbacks, and their failure does not bring the later spec back.
+pub(super) fn roll_back(
+    draft: &mut Draft,
+    before: &Service,
+    spec: ServiceSpec,
+) -> Result<(), CommandError> {
+    release(draft, before, spec, true)
+}
+
+/// Stores the spec of a restart or a scale, so that a rollback still undoes the last update.
+pub(super) fn adjust(
+    draft: &mut Draft,
+    before: &Service,
+    spec: ServiceSpec,
+) -> Result<(), CommandError> {
+    update(draft, before, spec)?;
     let is_releasing = before.adjusted != before.generation
         && before
             .update
@@ -178,21 +123,16 @@ pub fn adjust_service(draft: &mut Draft, id: Id, spec: ServiceSpec) -> Result<()
             .is_some_and(|it| it.state == UpdateState::Updating);
     // Only an unfinished release may still be rolled back automatically.
     let needs_guard = before.spec.update.failure_action == FailureAction::Rollback && !is_releasing;
-    draft.change(id, |service: &mut Service| {
+    draft.change(before.id, |service: &mut Service| {
         service.previous.clone_from(&before.previous);
-        if service.spec.mode != before.spec.mode {
-            service
-                .previous
-                .iter_mut()
-                .for_each(|it| it.mode = service.spec.mode);
-        }
-        // A rollback of labels alone is not to replace the tasks.
-        if let Some(previous) = service
-            .previous
-            .as_mut()
-            .filter(|it| it.task == before.spec.task)
-        {
-            previous.task.force = service.spec.task.force;
+        if let Some(previous) = &mut service.previous {
+            if service.spec.mode != before.spec.mode {
+                previous.mode = service.spec.mode;
+            }
+            // A rollback of labels alone is not to replace the tasks.
+            if previous.task == before.spec.task {
+                previous.task.force = service.spec.task.force;
+            }
         }
         if needs_guard {
             service.adjusted = service.generation;
@@ -201,75 +141,51 @@ pub fn adjust_service(draft: &mut Draft, id: Id, spec: ServiceSpec) -> Result<()
     Ok(())
 }
 
-/// Whether a spec only scales a service whose update is unfinished. A new update would forget the failures of that, stop
-/// further tasks for a bad release, and make that the one to roll back to.
-fn leaves_update_alone(before: &Service, spec: &ServiceSpec) -> bool {
-    use UpdateState::{Paused, RollbackPaused, Updating};
-    let scaled = ServiceSpec {
-        mode: spec.mode,
-        docker: spec.docker.clone(),
-        ..before.spec.clone()
-    };
-    let state = before.update.as_ref().map(|it| it.state);
-    matches!(state, Some(Updating | Paused | RollbackPaused))
-        && spec.mode != before.spec.mode
-        && super::volume::has_tasks(spec)
-        && *spec == scaled
-        && (before.unnamed_volumes.is_empty()
-            || unnamed::passes_on(spec) == unnamed::passes_on(&before.spec))
-}
-
-/// Whether a spec only switches the ports. That is no release: it neither resumes an update nor changes what a rollback restores.
-fn only_hands_over(before: &ServiceSpec, spec: &ServiceSpec) -> bool {
-    let rest = |spec: &ServiceSpec| {
-        let mut rest = ServiceSpec {
-            docker: before.docker.clone(),
-            ..spec.clone()
-        };
-        rest.labels.remove(Handover::LABEL);
-        rest
-    };
-    before.handover() != spec.handover() && rest(before) == rest(spec)
-}
-
-/// Whether a spec changes only the restrictions of a service whose update is paused, or may still be rolled back automatically. That must not
-/// spread a bad release, and a rollback has to undo the release and keep the change.
-pub(super) fn only_restricts_release(before: &Service, spec: &ServiceSpec) -> bool {
-    let mut restricted = ServiceSpec {
-        docker: spec.docker.clone(),
-        ..before.spec.clone()
-    };
-    copy_restrictions(&mut restricted, &before.spec, spec);
-    let state = before.update.as_ref().map(|it| it.state);
-    let may_roll_back = state == Some(UpdateState::Updating)
-        && before.spec.update.failure_action == FailureAction::Rollback
-        && before
-            .previous
-            .as_ref()
-            .is_some_and(|it| it.task != spec.task);
-    (may_roll_back
-        || matches!(
-            state,
-            Some(UpdateState::Paused | UpdateState::RollbackPaused)
-        ))
-        && super::changes_access(&before.spec, spec)
-        && restricted == *spec
-}
-
-/// Gives a service its spec before the last change.
-///
-/// # Errors
-/// As for [`update_service`], and when it has not changed yet.
-pub fn roll_back_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
-    let now = draft.existing::<Service>(id)?;
-    let (version, spec) = (now.meta.version, now.spec.clone());
-    update_service(draft, id, version, spec, Rollback::Previous).map_err(|error| {
-        if matches!(error, CommandError::Missing { .. }) {
-            CommandError::PreviousMissing(Box::new(error))
-        } else {
-            error
+/// Ends the update in progress, and begins another.
+fn release(
+    draft: &mut Draft,
+    before: &Service,
+    spec: ServiceSpec,
+    is_rollback: bool,
+) -> Result<(), CommandError> {
+    let is_forced = !is_rollback && spec.task.force > before.spec.task.force;
+    let spec = api_label::replacing_tasks(&before.spec, spec);
+    let (runs, now) = (runs::of(draft, Some(before), &spec)?, draft.time());
+    let has_tasks = spec.mode.tasks_at_a_time(1) > 0;
+    if is_forced && runs.is_some() && !has_tasks {
+        return Err(UpkeepRefusal::Suspended(spec.name).into());
+    }
+    let update = (is_rollback && !spec.mode.is_job()).then(|| Update {
+        state: UpdateState::RollbackStarted,
+        started: now,
+        ended: None,
+        message: "manually requested rollback".to_owned(),
+    });
+    ports::follow(draft, Some(&before.spec), Some(&spec));
+    unnamed::follow_update(draft, before, &spec);
+    let had_replicas = before.has_stopped_replicas || before.spec.mode.tasks_at_a_time(1) > 1;
+    let has_stopped_replicas = had_replicas && !has_tasks && draft.has_format_10();
+    draft.change(before.id, |service: &mut Service| {
+        (service.update, service.runs) = (update, runs);
+        service.has_stopped_replicas = has_stopped_replicas;
+        if service.runs.is_none() || !has_tasks {
+            service.iteration += u64::from(spec.mode.is_job());
+        } else if is_forced {
+            service.start_run(now);
         }
-    })
+        if spec != service.spec {
+            service.generation += 1;
+            service.previous = Some(Box::new(set_spec(service, spec)));
+        }
+    });
+    Ok(())
+}
+
+/// Returns the replaced spec.
+fn set_spec(service: &mut Service, spec: ServiceSpec) -> ServiceSpec {
+    service.has_audit_gap = service.has_audit_gap
+        && Policy::of_service(&spec).ok() == Policy::of_service(&service.spec).ok();
+    replace(&mut service.spec, spec)
 }
 
 /// Removes a service. Its tasks end.
@@ -279,18 +195,47 @@ pub fn roll_back_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> 
 pub fn remove_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
     let service = draft.existing::<Service>(id)?;
     remove(draft, &service);
+    releases::note_other_client(draft, Some(&service.spec), None);
     Ok(())
 }
 
-/// Removes a service, and notes what a successor in its stack gets from it.
+/// Removes a service, and keeps what the next one with its name, or with one of its ports, gets from it.
 pub(super) fn remove(draft: &mut Draft, service: &Service) {
-    unnamed::note_removal(draft, service);
-    directories::note_removal(draft, service);
-    super::stack::note_ports(draft, &service.spec, None);
+    let spec = &service.spec;
+    unnamed::leave(draft, service);
+    if draft.has_format_10() {
+        ties::leave(draft, service);
+    } else {
+        format9::leave_ties(draft, service);
+    }
+    ports::follow(draft, Some(spec), None);
+    let is_pinned = spec.labels.contains_key(ServiceSpec::ADDED_CONSTRAINTS);
+    if let Some(stack) = stack_of(&spec.labels).filter(|_| is_pinned) {
+        // The rest of the spec may have passwords.
+        let mut pins = ServiceSpec::new(spec.name.clone(), &[]);
+        copy_label(
+            &mut pins.labels,
+            &spec.labels,
+            ServiceSpec::ADDED_CONSTRAINTS,
+        );
+        pins.task.placement.clone_from(&spec.task.placement);
+        let mut history = draft.history_of(stack);
+        let (time, networks) = (draft.time(), Vec::new());
+        history.removed_services.insert(
+            0,
+            PrunedService {
+                spec: pins,
+                time,
+                networks,
+            },
+        );
+        draft.put(history);
+    }
     draft.remove::<Service>(service.id);
 }
 
-fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
+/// Refuses a spec that is invalid, that takes what another service has, or that refers to a missing object.
+pub(super) fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
     spec.check()?;
     limits::check(draft, id, spec)?;
     api_label::check(spec)?;
@@ -302,8 +247,6 @@ fn check(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> 
     check_networks(draft, spec)?;
     addresses::check(draft, id, spec)?;
     check_ports(draft, id, spec)?;
-    super::takeover::check_claims(draft, spec)?;
-    super::takeover::check_pins(draft, spec, None)?;
     clients::check(draft, spec)?;
     check_data::<Secret>(draft, &spec.task.process.secrets)?;
     check_data::<Config>(draft, &spec.task.process.configs)

@@ -28,6 +28,11 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
     let no_zones = format!(
         "for zones until nodes have the label `{ZONE_LABEL}`: see `netctl node update --label-add`"
     );
+    let own_ports = spec
+        .endpoint
+        .ports
+        .iter()
+        .filter(|port| !port.is_within_labels);
     let cases = [
         (
             has_rate && !has_ports,
@@ -40,14 +45,14 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
             "without a published port",
         ),
         (
-            spec.has_default_clients() && spec.endpoint.ports.iter().any(|it| !it.from.is_empty()),
+            spec.has_default_clients() && own_ports.clone().any(|port| !port.from.is_empty()),
             ServiceSpec::PORTS_FROM,
-            "on ports with a list of their own: `--publish-add …,from=any` removes that",
+            "on ports with a list of their own from before the upgrade, until either list changes",
         ),
         (
-            has_rate && spec.endpoint.ports.iter().any(|it| it.rate.is_some()),
+            has_rate && own_ports.clone().any(|port| port.rate.is_some()),
             ServiceSpec::RATE,
-            "on ports with a rate of their own: `--publish-add …,rate=none` removes that",
+            "on ports with a rate of their own from before the upgrade, until either rate changes",
         ),
         (
             prefers && !is_balanced,

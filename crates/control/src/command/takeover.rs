@@ -14,8 +14,13 @@ use crate::state::State;
 use crate::volumes::claim::{mounts, named_mounts};
 use crate::volumes::usage::may_name;
 
-/// As [`check_swarm_claims`], with those in the journal. A volume that netd owns has been imported.
-pub(super) fn check_claims(state: &State, spec: &ServiceSpec) -> Result<(), CommandError> {
+/// Checks that a service would take no clients from dockerd, and start beside none of its data: neither what the journal has, nor
+/// the `live` claims. A volume that netd owns has been imported.
+pub(super) fn check_claims(
+    state: &State,
+    spec: &ServiceSpec,
+    live: &[SwarmClaim],
+) -> Result<(), CommandError> {
     // The next step, or an undo, would drop the change. A deploy would also take the ports from the swarm's tasks.
     let is_half_moved = |now: &Service| {
         let is_step = |last: &String| {
@@ -42,7 +47,12 @@ pub(super) fn check_claims(state: &State, spec: &ServiceSpec) -> Result<(), Comm
     let mut taken = state.swarm_claims();
     taken
         .retain(|it| !matches!(it, SwarmClaim::Volume(name) if state.volume_owner(name).is_some()));
-    check_swarm_claims(state, spec, &taken)
+    taken.extend_from_slice(live);
+    match new_claim(state, spec, &taken) {
+        None => Ok(()),
+        Some(SwarmClaim::Node(id)) => Err(CommandError::SwarmNode(id.clone())),
+        Some(other) => Err(CommandError::InSwarm(other.to_string())),
+    }
 }
 
 /// Whether a spec has a new name, or other ports, networks, mounts or constraints. The steps of a move do not count.
@@ -58,22 +68,6 @@ pub fn may_add_claims(state: &State, spec: &ServiceSpec) -> bool {
                 || it.task.placement != spec.task.placement
                 || mounts(&it.task).ne(mounts(&spec.task))
         })
-}
-
-/// Checks that a service would take no clients from dockerd, and start beside none of its data.
-///
-/// # Errors
-/// When one of the `taken` is new to it.
-pub fn check_swarm_claims(
-    state: &State,
-    spec: &ServiceSpec,
-    taken: &[SwarmClaim],
-) -> Result<(), CommandError> {
-    match new_claim(state, spec, taken) {
-        None => Ok(()),
-        Some(SwarmClaim::Node(id)) => Err(CommandError::SwarmNode(id.clone())),
-        Some(other) => Err(CommandError::InSwarm(other.to_string())),
-    }
 }
 
 /// The first of `all` that a spec adds to its service.

@@ -6,7 +6,7 @@ use model::spec::{PublishSpec, ServiceSpec};
 use model::{Id, Port};
 use serde::{Deserialize, Serialize};
 
-use super::Meta;
+use super::{Meta, Tie};
 use crate::Time;
 use crate::schedule::Schedule;
 
@@ -35,7 +35,7 @@ pub struct Service {
     /// The last generation whose tasks have got its unnamed volumes, before it stopped passing them on.
     #[serde(default)]
     pub passed_until: u64,
-    /// The directories to which it is tied, once a task has run with them. Nodes do not create them again.
+    /// Format 9: the directories to which a constraint ties it, once a task has run with them.
     #[serde(default)]
     pub data_dirs: Vec<String>,
     /// The version before the last change that took access away. A lost node's records up to it are void: they would open the
@@ -57,6 +57,12 @@ pub struct Service {
     /// The last rebalancing.
     #[serde(default)]
     pub rebalance: Option<Box<Rebalance>>,
+    /// The newest first, with those of directories that only earlier specs have.
+    #[serde(default)]
+    pub ties: Vec<Tie>,
+    /// Whether it has been scaled to 0 from several tasks at a time. It may then return to several.
+    #[serde(default)]
+    pub has_stopped_replicas: bool,
 }
 
 /// The runs of a scheduled job. Each is one [`Service::iteration`].
@@ -120,6 +126,8 @@ impl Service {
             contested_ports: Vec::new(),
             runs: None,
             rebalance: None,
+            ties: Vec::new(),
+            has_stopped_replicas: false,
         }
     }
 

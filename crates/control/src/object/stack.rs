@@ -1,13 +1,12 @@
 //! The part of a stack that its objects do not show.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use model::Id;
 use model::spec::{Labels, PublishSpec, ServiceSpec};
 use serde::{Deserialize, Serialize};
 
-use super::{Config, Meta, Network, Secret, Service};
+use super::{Meta, Network, Outcome, Release, Revision};
 use crate::Time;
 
 /// The label with the name of an object's stack, as `docker stack` sets it.
@@ -19,76 +18,77 @@ pub fn stack_of(labels: &Labels) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)
 }
 
-/// The history of a stack. It exists only while the stack has services, removed ties or ports, or a deploy holds it.
+/// The history of a stack. It exists while the stack has services, a deploy holds it, or it has records of removed services.
+///
+/// Fields that name format 9 are read by `crate::format9`. Those that are unused have to stay, like all stored fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StackHistory {
     pub id: Id,
     pub meta: Meta,
     /// Name of the stack.
     pub name: String,
-    /// The stack before its last deploy or rollback; `None` after its first deploy.
+    /// Format 9: the stack before its last deploy or rollback.
     pub previous: Option<Revision>,
-    /// Whether a deploy has begun and not finished. A further one keeps `previous`.
+    /// Format 9: whether a deploy has begun and not finished.
     pub is_deploying: bool,
     /// The deploy or rollback that alone may change the stack.
     #[serde(default)]
     pub hold: Option<StackHold>,
-    /// Services and networks that other clients have changed since `previous` was saved, which is then more than one release old.
+    /// The services that differ from the running release, since other clients have changed them.
     #[serde(default)]
     pub changed_by_others: Vec<String>,
     /// The volumes of each service of the last deploy that has several: they have to get one owner.
     #[serde(default)]
     pub volume_groups: Vec<Vec<String>>,
-    /// Whether a rollback has begun and not finished. A further one waits for it, and does not undo it.
+    /// Whether a rollback has begun and not finished. A further one goes on with it.
     #[serde(default)]
     pub is_rolling_back: bool,
-    /// Whether a deploy has begun, and has neither finished nor changed the release. There is then nothing of it to undo.
+    /// Unused.
     #[serde(default)]
     pub is_stalled: bool,
-    /// The nodes of the directories that removed services have written, by their paths.
+    /// Format 9: the nodes of the directories that removed services have written, by their paths.
     #[serde(default)]
     pub removed_ties: BTreeMap<String, model::spec::Constraint>,
-    /// The ports of removed services that have had a list of clients or a rate limit.
+    /// Format 9: the restricted ports of removed services.
     #[serde(default)]
     pub removed_ports: Vec<PublishSpec>,
-    /// The removed ports of services that have had restrictions, by service: they may return with other numbers, or have none.
+    /// Unused.
     #[serde(default)]
     pub removed_endpoints: BTreeMap<String, Vec<PublishSpec>>,
+    /// The removed services that have had constraints from a takeover.
     #[serde(default)]
     pub removed_services: Vec<PrunedService>,
-    /// The start of a deploy that has applied all its services, and whose client has not seen the outcome.
+    /// Unused.
     #[serde(default)]
     pub applied_since: Option<Time>,
-    /// Whether a step since `previous` was forced. Only then may another path of a directory have other files.
+    /// Unused.
     #[serde(default)]
     pub was_forced: bool,
-    /// Whether `previous` is an unfinished deploy that a rollback has undone.
+    /// Format 9: whether `previous` is an unfinished deploy that a rollback has undone.
     #[serde(default)]
     pub is_previous_unfinished: bool,
-    /// The reasons for which new services of Docker's client have been refused once, by their names.
+    /// Unused.
     #[serde(default)]
     pub refusals: BTreeMap<String, (Time, String)>,
+    /// The oldest first.
+    #[serde(default)]
+    pub releases: Vec<Release>,
+    /// The number of the release that the last deploy has made, or the last rollback has restored; 0 for none.
+    #[serde(default)]
+    pub running: u64,
 }
 
-/// A service that has been removed, and may return, also under another name.
+/// A service that has been removed, and may return.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PrunedService {
     pub(crate) spec: ServiceSpec,
     pub(crate) time: Time,
+    /// Unused.
     #[serde(default)]
     pub(crate) networks: Vec<Network>,
 }
 
 impl StackHistory {
-    /// Whether it remembers any of removed or refused services.
-    pub(crate) fn has_restrictions(&self) -> bool {
-        self.removed_ports.len()
-            + self.removed_endpoints.len()
-            + self.removed_services.len()
-            + self.refusals.len()
-            > 0
-    }
-
     pub(crate) fn new(id: Id, name: &str) -> Self {
         Self {
             id,
@@ -109,26 +109,23 @@ impl StackHistory {
             was_forced: false,
             is_previous_unfinished: false,
             refusals: BTreeMap::new(),
+            releases: Vec::new(),
+            running: 0,
         }
-    }
-
-    /// Forgets removed services after 30 days, and refusals after an hour: an old one is no consent.
-    pub(crate) fn expire(&mut self, now: Time) {
-        const HOUR: Duration = Duration::from_secs(3600);
-        self.removed_services
-            .retain(|it| now.since(it.time) <= 30 * 24 * HOUR);
-        self.refusals.retain(|_, it| now.since(it.0) <= HOUR);
     }
 
     /// The part that outlasts the stack's services.
     pub(crate) fn emptied(&self) -> Self {
+        let mut removed_services = self.removed_services.clone();
+        removed_services.retain(|removed| {
+            let labels = &removed.spec.labels;
+            labels.contains_key(ServiceSpec::ADDED_CONSTRAINTS)
+        });
         Self {
             meta: self.meta,
             removed_ties: self.removed_ties.clone(),
             removed_ports: self.removed_ports.clone(),
-            removed_endpoints: self.removed_endpoints.clone(),
-            removed_services: self.removed_services.clone(),
-            refusals: self.refusals.clone(),
+            removed_services,
             ..Self::new(self.id, &self.name)
         }
     }
@@ -137,6 +134,39 @@ impl StackHistory {
     #[must_use]
     pub fn held_at(&self, now: Time) -> Option<&StackHold> {
         self.hold.as_ref().filter(|it| it.until > now)
+    }
+
+    #[must_use]
+    pub fn release(&self, number: u64) -> Option<&Release> {
+        self.releases
+            .iter()
+            .find(|release| release.number == number)
+    }
+
+    pub(crate) fn running_mut(&mut self) -> Option<&mut Release> {
+        let running = self.running;
+        let mut releases = self.releases.iter_mut();
+        releases.find(|release| release.number == running)
+    }
+
+    /// Whether the last deploy or rollback has no good outcome.
+    #[must_use]
+    pub fn is_unfinished(&self) -> bool {
+        let running = self.release(self.running);
+        self.is_rolling_back || running.is_some_and(|release| release.outcome != Outcome::Good)
+    }
+
+    /// The release that a rollback without a number restores.
+    #[must_use]
+    pub fn rollback_target(&self) -> Option<&Release> {
+        if self.is_rolling_back {
+            return self.release(self.running);
+        }
+        // After another client's change, the stack is no longer the running release.
+        let end = self.running + u64::from(!self.changed_by_others.is_empty());
+        self.releases.iter().rfind(|release| {
+            release.number < end && release.outcome == Outcome::Good && release.revision.is_some()
+        })
     }
 }
 
@@ -152,34 +182,4 @@ pub struct StackHold {
     /// Whether its command may give directories other files.
     #[serde(default)]
     pub is_forced: bool,
-}
-
-/// The objects of a stack at one moment.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Revision {
-    pub services: Vec<ServiceSpec>,
-    /// Its own networks, and the external ones that its services use.
-    pub networks: Vec<Network>,
-    pub secrets: Vec<Secret>,
-    pub configs: Vec<Config>,
-    /// For each service with unnamed volumes, by its name.
-    #[serde(default)]
-    pub unnamed_volumes: BTreeMap<String, UnnamedVolumes>,
-    /// The services that had run once, as jobs do.
-    #[serde(default)]
-    pub completed: Vec<String>,
-}
-
-/// The unnamed volumes of a service, for one that takes its place.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UnnamedVolumes {
-    pub holder: Id,
-    pub paths: Vec<String>,
-}
-
-impl UnnamedVolumes {
-    pub(crate) fn of(service: &Service) -> Option<Self> {
-        let (holder, paths) = (service.volume_holder(), service.unnamed_volumes.clone());
-        (!paths.is_empty()).then_some(Self { holder, paths })
-    }
 }

@@ -142,6 +142,9 @@ pub struct TaskStatus {
     /// In a node's report: for [`super::Service::unnamed_volumes`]. Only the node knows those that the image declares.
     #[serde(default)]
     pub unnamed_volumes: Vec<String>,
+    /// In a node's report: the targets of the writable directories on its own disks with which it has started the task.
+    #[serde(default)]
+    pub directories: Vec<String>,
 }
 
 impl TaskStatus {

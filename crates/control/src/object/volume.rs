@@ -37,7 +37,7 @@ pub struct Volume {
     /// The last copies that recoveries have replaced. They are no contenders, and their nodes set them aside.
     #[serde(default)]
     pub superseded: Vec<NodeCopy>,
-    /// For an unnamed volume: the service of a stack that has had it.
+    /// For an unnamed volume: the removed service that has had it.
     #[serde(default)]
     pub left_by: Option<RemovedService>,
     /// Whether no service has claimed it since a restore. One that the backup lacks may have.
@@ -64,12 +64,13 @@ pub struct NodeCopy {
     pub copy: Id,
 }
 
-/// Enough of a removed service to know it under another name.
+/// A removed service. The next one with its name gets its unnamed volumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedService {
     pub name: String,
+    /// Unused.
     pub stack: String,
-    /// See [`Process::program`].
+    /// Unused.
     pub program: String,
     pub time: Time,
     pub volumes: super::UnnamedVolumes,

@@ -9,14 +9,14 @@ use model::spec::{Mode, RestartCondition};
 use crate::object::{Node, Service, Slot, Task, TaskState, is_placed, stack_of};
 use crate::state::State;
 use crate::volumes::claim::written_paths;
-use crate::volumes::directories::has_one_writer;
+use crate::volumes::ties::has_one_writer;
 
 /// The tasks that are ending, as far as one decision has asked. On a node that is down, only a stack's single job is waited for.
 #[derive(Debug, Default)]
 pub(super) struct Predecessors {
     /// The slots of a job's earlier runs.
     runs: BTreeMap<Id, BTreeSet<Slot>>,
-    /// The tasks that were scaled away, or whose services were removed, perhaps by a rename.
+    /// The tasks that were scaled away, or whose services were removed.
     dismissed: Option<Vec<Arc<Task>>>,
 }
 
@@ -101,19 +101,10 @@ impl Predecessors {
             return Some("the job may still run: if its node is off, see `netctl node rm`");
         }
         let ending = || dismissed.iter().filter(|it| runs(it));
-        // Different programs share a directory of the host on purpose.
-        let is_predecessor = |it: &Task| {
-            is_removed(it)
-                || is_single
-                    && (it.service == task.service
-                        || it.spec.process.is_twin_of(&task.spec.process))
-        };
-        let shares_path = |it: &Arc<Task>| {
-            // Paths may be links.
-            let is_renamed = is_removed(it) && it.spec.process.is_twin_of(&task.spec.process);
-            is_predecessor(it)
-                && written_paths(&it.spec)
-                    .any(|path| written_paths(&task.spec).any(|own| is_renamed || own == path))
+        let shares_path = |old: &Arc<Task>| {
+            (is_single || is_removed(old))
+                && written_paths(&old.spec)
+                    .any(|path| written_paths(&task.spec).any(|own| own == path))
         };
         if ending().any(shares_path) {
             return Some("a task that is ending still writes its directory");

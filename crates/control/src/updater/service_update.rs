@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::Id;
-use model::spec::{FailureAction, RestartCondition, UpdateOrder, UpdateSpec};
+use model::spec::{FailureAction, RestartCondition, ServiceSpec, UpdateOrder, UpdateSpec};
 
 use super::slot_update::SlotUpdate;
 use crate::draft::Draft;
@@ -11,7 +11,8 @@ use crate::new_tasks::NewTasks;
 use crate::object::{Service, Task, TaskState, Update, UpdateState};
 use crate::time::Time;
 use crate::volumes::claim::writes_any;
-use crate::volumes::directories::has_one_writer;
+use crate::volumes::ties::has_one_writer;
+use crate::{releases, restrictions};
 
 /// One decision about a service. The next one sees its result in the state.
 pub(super) struct ServiceUpdate<'a> {
@@ -137,51 +138,38 @@ impl<'a> ServiceUpdate<'a> {
         use UpdateState::{Paused, RollbackPaused, RollbackStarted};
         let is_rollback = self.state == Some(RollbackStarted);
         let may_roll_back = self.rule.failure_action == FailureAction::Rollback;
-        // With the same tasks, a rollback would repair nothing, and only lift a restriction.
-        let spec = &self.service.spec;
-        let can_help = self.service.previous.as_ref().is_some_and(|it| {
-            it.task != spec.task
-                || crate::command::update_losses(self.draft, spec, it, true).is_empty()
-        });
+        let earlier = self
+            .earlier_spec()
+            .filter(|_| may_roll_back && !is_rollback);
         let (state, what) = match (is_rollback, may_roll_back) {
             (true, true) => (RollbackPaused, "rollback paused"),
             (true, false) => (RollbackPaused, "update paused"),
-            (false, true) if can_help && self.service.adjusted != self.service.generation => {
-                (RollbackStarted, "update rolled back")
-            }
+            (false, true) if earlier.is_some() => (RollbackStarted, "update rolled back"),
             (false, _) => (Paused, "update paused"),
         };
-        let mut message = vec![format!(
-            "{what} due to failure or early termination of task {task}"
-        )];
-        if let Some(previous) = self
-            .service
-            .previous
-            .as_ref()
-            .filter(|_| state == RollbackStarted)
-        {
-            message.extend(crate::command::update_losses(
-                self.draft,
-                &self.service.spec,
-                previous,
-                true,
-            ));
-        }
-        let losses = self
-            .service
-            .update
-            .as_ref()
-            .and_then(|it| it.message.split_once("; "));
-        message.extend(losses.filter(|_| is_rollback).map(|it| it.1.to_owned()));
-        self.set_state(state, message.join("; "));
-        if state == RollbackStarted {
+        self.set_state(
+            state,
+            format!("{what} due to failure or early termination of task {task}"),
+        );
+        releases::note_failed_update(self.draft, self.service);
+        if let Some(earlier) = earlier {
+            restrictions::ports::follow(self.draft, Some(&self.service.spec), Some(&earlier));
             self.draft.change(self.service.id, |service: &mut Service| {
-                if let Some(previous) = service.previous.take() {
-                    service.spec = *previous;
-                    service.generation += 1;
-                }
+                (service.spec, service.previous) = (earlier, None);
+                service.generation += 1;
             });
         }
+    }
+
+    /// The spec to return to, with the present restrictions. `None` if the failure is not that of a release, or if the
+    /// earlier spec cannot have those restrictions, as on the network of the host.
+    fn earlier_spec(&self) -> Option<ServiceSpec> {
+        let previous = self.service.previous.as_deref();
+        let mut earlier = previous
+            .filter(|_| self.service.adjusted != self.service.generation)?
+            .clone();
+        let kept = restrictions::keep(self.draft, Some(self.service), &mut earlier);
+        (kept.is_empty() || earlier.check().is_ok()).then_some(earlier)
     }
 
     /// Stops tasks whose replacement runs.
@@ -257,15 +245,7 @@ impl<'a> ServiceUpdate<'a> {
         if let Some(end) = end.filter(|end| *end > self.now) {
             self.wait_until(end);
         } else if self.state == Some(RollbackStarted) {
-            // The restrictions that it has lifted follow its reason.
-            let losses = self
-                .service
-                .update
-                .iter()
-                .flat_map(|it| it.message.split("; ").skip(1));
-            let message =
-                Vec::from_iter(["rollback completed"].into_iter().chain(losses)).join("; ");
-            self.set_state(RollbackCompleted, message);
+            self.set_state(RollbackCompleted, "rollback completed".to_owned());
         } else {
             self.set_state(Completed, "update completed".to_owned());
         }

@@ -206,7 +206,7 @@ pub(crate) fn scopes(task: &TaskSpec) -> impl Iterator<Item = Option<&String>> {
     })
 }
 
-const fn is_single(spec: &ServiceSpec) -> bool {
+pub(crate) const fn is_single(spec: &ServiceSpec) -> bool {
     matches!(
         spec.mode,
         Mode::Replicated { replicas: 0 | 1 }

@@ -9,10 +9,7 @@ use model::spec::{Mode, ServiceSpec, Source, TaskSpec, unnamed_volume};
 
 use super::claim::{ScopeLabel, mounts};
 use crate::draft::Draft;
-use crate::object::{
-    Network, RemovedService, Service, StackHistory, Task, TaskState, UnnamedVolumes, Volume,
-    stack_of,
-};
+use crate::object::{RemovedService, Service, Task, TaskState, UnnamedVolumes, Volume};
 use crate::state::State;
 
 /// Most paths of one service, and the longest one.
@@ -118,16 +115,15 @@ pub(crate) fn follow_update(draft: &mut Draft, before: &Service, spec: &ServiceS
     }
 }
 
-/// Notes with the volumes of a stack's service that it is removed, which may be the first half of a rename, or of a return.
-pub(crate) fn note_removal(draft: &mut Draft, service: &Service) {
-    let spec = &service.spec;
-    let (Some(stack), Some(volumes)) = (stack_of(&spec.labels), UnnamedVolumes::of(service)) else {
+/// Notes with the volumes of a service that it is removed.
+pub(crate) fn leave(draft: &mut Draft, service: &Service) {
+    let Some(volumes) = UnnamedVolumes::of(service) else {
         return;
     };
     let removed = RemovedService {
-        name: spec.name.to_string(),
-        stack: stack.to_owned(),
-        program: spec.task.process.program().unwrap_or_default(),
+        name: service.spec.name.to_string(),
+        stack: String::new(),
+        program: String::new(),
         time: draft.time(),
         volumes,
     };
@@ -138,51 +134,16 @@ pub(crate) fn note_removal(draft: &mut Draft, service: &Service) {
     }
 }
 
-/// The unnamed volumes that a new service has had before it was taken out of its stack. After the removal of the whole
-/// stack it starts anew, as in Compose. One from a swarm brings its own.
+/// The unnamed volumes that the last service with the name of a new one has left. One from a swarm brings its own.
 pub(crate) fn left_for<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a UnnamedVolumes> {
-    let stack = stack_of(&spec.labels).filter(|_| passes_on(spec) && !spec.is_step_of_move())?;
-    let removed = state.all::<Volume>().filter_map(|it| it.left_by.as_ref());
-    let last = removed
-        .filter(|it| it.name == spec.name.as_str() && it.stack == stack)
-        .max_by_key(|it| it.time)?;
-    let members = state
-        .all::<Service>()
-        .filter(|it| stack_of(&it.spec.labels) == Some(stack));
-    let history = state
-        .named::<StackHistory>(stack)
-        .filter(|it| it.previous.is_some());
-    // A prune leaves the networks.
-    let networks = state
-        .all::<Network>()
-        .filter(|it| stack_of(&it.spec.labels) == Some(stack));
-    let mut all = members
-        .map(|it| it.meta)
-        .chain(history.map(|it| it.meta))
-        .chain(networks.map(|it| it.meta));
-    all.any(|it| it.version > 0 && it.created <= last.time)
-        .then_some(&last.volumes)
-}
-
-/// A warning for a new service whose stack has had one with its name, and with unnamed volumes.
-pub(crate) fn return_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
-    let name = spec.name.as_str();
-    let stack = stack_of(&spec.labels).filter(|_| state.named::<Service>(name).is_none())?;
-    if let Some(left) = left_for(state, spec) {
-        return Some(format!(
-            "service {name} gets the files again that it had in {}",
-            left.paths.join(", ")
-        ));
+    if !passes_on(spec) || spec.is_step_of_move() {
+        return None;
     }
-    let is_left = |it: &RemovedService| it.name == name && it.stack == stack;
-    let volume = &state
+    let removed = state
         .all::<Volume>()
-        .find(|it| it.left_by.as_ref().is_some_and(is_left))?
-        .name;
-    let is_mounted = mounts(&spec.task).any(|it| it.volume_name() == Some(volume));
-    (!is_mounted).then(|| {
-        format!("service {name} starts without volume {volume}, which it had before its removal")
-    })
+        .filter_map(|volume| volume.left_by.as_ref());
+    let namesakes = removed.filter(|removed| removed.name == spec.name.as_str());
+    Some(&namesakes.max_by_key(|removed| removed.time)?.volumes)
 }
 
 /// Notes the paths that a node reports for a task of the service. Returns whether any is new.

@@ -49,10 +49,6 @@ impl ServiceSpec {
         {
             merged.docker = sent.docker;
         }
-        let stated = merged.ports.clone();
-        for port in &mut merged.ports {
-            inherit(port, &current.ports, &stated);
-        }
         Ok(merged)
     }
 }
@@ -113,42 +109,6 @@ fn has_same_items(one: &Value, other: &Value) -> bool {
         Some(items)
     });
     one.is_some() && one == other
-}
-
-/// A port that gets another number, target or mode stays the same port: above all it keeps its list of allowed clients.
-fn inherit(port: &mut wire::Publish, current: &[wire::Publish], stated: &[wire::Publish]) {
-    if current.contains(port) {
-        return;
-    }
-    let key = |it: &wire::Publish| (it.target, it.protocol, it.mode);
-    let has_number = |it: &wire::Publish| {
-        port.port.is_some() && (it.port, it.protocol) == (port.port, port.protocol)
-    };
-    let alike = current
-        .iter()
-        .filter(|it| (it.target, it.protocol) == (port.target, port.protocol) || has_number(it));
-    if let Some(known) = alike.max_by_key(|it| {
-        (
-            it.port == port.port && it.target == port.target,
-            !stated.contains(it),
-            it.target == port.target,
-            it.mode == port.mode,
-            !it.from.is_empty(),
-        )
-    }) {
-        *port = if key(known) == key(port) {
-            wire::Publish {
-                port: port.port,
-                ..known.clone()
-            }
-        } else {
-            wire::Publish {
-                from: known.from.clone(),
-                rate: known.rate.clone(),
-                ..port.clone()
-            }
-        };
-    }
 }
 
 #[cfg(test)]
@@ -218,15 +178,6 @@ mod tests {
     }
 
     #[test]
-    fn a_port_with_another_target_keeps_its_clients() {
-        let changed = updated(|it| it["EndpointSpec"]["Ports"][1]["TargetPort"] = json!(8080));
-        assert_eq!(
-            (changed.ports[1].target, &changed.ports[1].from),
-            (8080, &current().ports[1].from)
-        );
-    }
-
-    #[test]
     fn another_mode_is_left_to_managers_to_refuse() {
         let changed = updated(|it| it["Mode"] = json!({"ReplicatedJob": {}}));
         assert!(matches!(changed.mode, wire::Mode::ReplicatedJob { .. }));
@@ -277,14 +228,6 @@ mod tests {
         before.task.health.as_mut().unwrap().retries = Some(3);
         let after = with(json!({})).apply_to(&before, None).unwrap();
         assert_eq!(after.task.health, Some(wire::Health::default()));
-    }
-
-    #[test]
-    fn a_port_with_another_number_keeps_its_allowed_clients() {
-        let moved = updated(|it| it["EndpointSpec"]["Ports"][1]["PublishedPort"] = json!(81));
-        let mut expected = current();
-        expected.ports[1].port = Some(81);
-        assert_eq!(moved, expected);
     }
 
     #[test]

@@ -112,6 +112,9 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
         }
         Object::ApiToken(_)
         | Object::StackHistory(_)
+        | Object::SavedRevision(_)
+        | Object::PortRule(_)
+        | Object::LeftTies(_)
         | Object::Edge(_)
         | Object::NodeContainers(_)
         | Object::NodeVolumes(_)

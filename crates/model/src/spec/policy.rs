@@ -16,8 +16,12 @@ pub const FROM: &str = "netd.allow.from";
 pub const TO: &str = "netd.allow.to";
 /// The label that is `enforce` or `audit`.
 pub const MODE: &str = "netd.policy";
+/// The labels that restrict a service. None ends unless a command names its end.
+pub const RESTRICTING: [&str; 4] = [FROM, TO, ServiceSpec::PORTS_FROM, ServiceSpec::RATE];
+/// The value with which a request removes one of [`RESTRICTING`].
+pub const ANY: &str = "any";
 /// Docker's option of a network whose members do not reach each other, if it is false.
-const ICC: &str = "com.docker.network.bridge.enable_icc";
+pub const ICC: &str = "com.docker.network.bridge.enable_icc";
 /// Maximum number of rules in a list.
 pub const MAX_RULES: usize = 256;
 

@@ -182,4 +182,8 @@ pub struct PublishSpec {
     /// The limit of each client's new connections.
     #[serde(default)]
     pub rate: Option<Rate>,
+    /// Whether the service's labels hold beside `from` and `rate`. Managers set it. In format 9 a port's own options have replaced
+    /// the labels, and they go on doing so until a command changes either.
+    #[serde(default)]
+    pub is_within_labels: bool,
 }

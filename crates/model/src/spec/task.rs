@@ -94,6 +94,18 @@ impl Process {
         }
     }
 
+    /// Whether two processes have the same image repository, entry point, command and environment.
+    #[must_use]
+    pub fn is_same_as(&self, other: &Self) -> bool {
+        let [one, other] = [self, other].map(|process| {
+            let container = process.container.as_ref();
+            let container = container.map(|stated| (repository(&stated.image), &stated.entrypoint));
+            let variables = std::collections::BTreeSet::from_iter(&process.environment);
+            (container, &process.command, variables)
+        });
+        one == other
+    }
+
     /// Whether two [`Self::program`]s are equal, but for options that one of them adds.
     #[must_use]
     pub fn is_same_program(one: &str, other: &str) -> bool {
@@ -134,6 +146,15 @@ impl Process {
             self.command.join("\0")
         ))
     }
+}
+
+/// The name of an image without its tag and digest, and without the parts that Docker Hub's images may omit.
+fn repository(image: &str) -> &str {
+    let name = image.split_once('@').map_or(image, |(name, _)| name);
+    let tagged = name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
+    let name = tagged.map_or(name, |(name, _)| name);
+    name.trim_start_matches("docker.io/")
+        .trim_start_matches("library/")
 }
 
 impl Default for Process {

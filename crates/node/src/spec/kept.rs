@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api::cluster as wire;
+use control::Limits;
 use control::{Config, FindError, Secret, State, Stored};
 use model::spec::{
     BadCapability, BadConstraint, BadObjectName, Capabilities, DataFile, EndpointSpec, Health,
@@ -286,6 +287,7 @@ fn platform(text: &str) -> Platform {
 fn publish(spec: &wire::Publish) -> Result<PublishSpec, BadSpec> {
     let algorithm = (spec.algorithm.as_deref(), Algorithm::DEFAULT_PUBLISHED);
     let port = |number: u16| Port::try_from(i64::from(number));
+    let Limits { from, rate } = port_limits(&spec.from, spec.rate.as_deref())?;
     Ok(PublishSpec {
         published: spec.port.map(port).transpose()?,
         target: port(spec.target)?,
@@ -297,8 +299,27 @@ fn publish(spec: &wire::Publish) -> Result<PublishSpec, BadSpec> {
         } else {
             Returns::Via
         },
-        from: Sources::read(&spec.from)?,
-        rate: spec.rate.as_deref().map(str::parse).transpose()?,
+        from,
+        rate,
+        is_within_labels: false,
+    })
+}
+
+/// The clients and the rate that a request states for a port. `any` and `none` end a restriction.
+///
+/// # Errors
+/// When either is invalid.
+pub fn port_limits(from: &[String], rate: Option<&str>) -> Result<Limits, BadSpec> {
+    Ok(Limits {
+        from: if from == ["any"] {
+            Sources::everyone()
+        } else {
+            Sources::read(from)?
+        },
+        rate: match rate {
+            Some("none") => Some(model::steering::Rate::NONE),
+            rate => rate.map(str::parse).transpose()?,
+        },
     })
 }
 

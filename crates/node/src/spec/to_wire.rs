@@ -16,6 +16,7 @@ use super::{HOST, Same as _, container};
 pub fn wire_service(state: &State, spec: &ServiceSpec) -> wire::ServiceSpec {
     let endpoint = &spec.endpoint;
     wire::ServiceSpec {
+        force_data: false,
         name: spec.name.to_string(),
         labels: spec.labels.clone(),
         mode: spec.mode.same(),

@@ -145,15 +145,6 @@ pub fn open_owned(volumes: &Volumes, volume: &Volume) -> Result<(), VolumeError>
     volumes.open(&volume.name, (volume.id, volume.copy), is_marked)
 }
 
-/// Keeps a task from starting on an empty directory in place of one that its service has had.
-pub(super) fn require_directories(process: &mut Process, service: &Service) {
-    for mount in process.container.iter_mut().flat_map(|it| &mut it.mounts) {
-        if matches!(&mount.source, Source::Bind { path, .. } if service.data_dirs.contains(path)) {
-            mount.creates_source = false;
-        }
-    }
-}
-
 /// Makes sure that a task finds the data of the volumes whose user it is. This blocks.
 pub(super) fn open_volumes(
     volumes: &Volumes,

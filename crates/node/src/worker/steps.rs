@@ -1,6 +1,7 @@
 //! The steps of a task's life cycle, and its status for managers.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -15,8 +16,8 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::files::etc::node_address;
-use super::files::{Unfit, add_hosts, open_volumes, require_directories};
-use super::{Host, Interruption, dependencies, unnamed, writers};
+use super::files::{Unfit, add_hosts, open_volumes};
+use super::{Host, Interruption, dependencies, directories, unnamed, writers};
 use crate::description;
 
 use crate::host::lock;
@@ -55,6 +56,8 @@ pub(super) struct TaskSteps {
     pub(super) last_check: Mutex<Option<String>>,
     /// The paths of its unnamed volumes, from its launch or adoption.
     pub(super) unnamed_volumes: Mutex<Vec<String>>,
+    /// The targets of the node's own directories that it writes, from its launch. An adopted task reports none.
+    pub(super) directories: Mutex<Vec<String>>,
     /// Whether it has had any volume, from before the clean-up.
     pub(super) had_volumes: AtomicBool,
     /// Limits the tasks that wait for their addresses. It holds a permit until it has them.
@@ -150,9 +153,12 @@ impl Steps for TaskSteps {
         let mut files = lock(&self.files)
             .take()
             .context("a task starts only once")??;
+        let mut written = Vec::new();
         if let Some((task, service)) = self.task.as_ref().zip(self.service()) {
             dependencies::wait(self.host.agent.clone(), &service.spec).await;
-            require_directories(&mut files.process, &service);
+            let tied = directories::require(&mut files.process, &task.spec.process, &service);
+            self.await_directories(tied).await?;
+            written = directories::written(&files.process, &task.spec.process);
             *lock(&self.unnamed_volumes) = unnamed::name(
                 &mut files.process,
                 root.as_mut(),
@@ -178,11 +184,19 @@ impl Steps for TaskSteps {
         let (id, container) = (self.id, files.process.container.clone());
         spawn_blocking(move || open_volumes(&volumes, &assignment, (id, container.as_deref())))
             .await??;
-        Ok(self
+        let running = self
             .host
             .executor
             .start(TaskFiles { root, ..files })
-            .await?)
+            .await?;
+        if !written.is_empty() {
+            let own = written
+                .into_iter()
+                .filter(|(source, _)| directories::is_own(source));
+            let targets = spawn_blocking(|| own.map(|(_, target)| target).collect()).await?;
+            *lock(&self.directories) = targets;
+        }
+        Ok(running)
     }
 
     async fn await_revocation(&self) {
@@ -275,6 +289,7 @@ impl Steps for TaskSteps {
         let unnamed_volumes = lock(&self.unnamed_volumes).clone();
         let status = TaskStatus {
             unnamed_volumes,
+            directories: lock(&self.directories).clone(),
             ..status
         };
         if self.task.is_some() {
@@ -304,21 +319,44 @@ impl TaskSteps {
 
     /// Waits for the end of exports, imports and moves: a rejection would use up the task's restarts.
     async fn await_volumes(&self, process: &spec::Process) {
-        let (assigned, volumes) = (&self.host.assigned, &self.host.volumes);
+        let volumes = &self.host.volumes;
         let mounts = process.container.iter().flat_map(|it| &it.mounts);
         let names: Vec<_> = mounts.filter_map(spec::Mount::volume_name).collect();
-        let is_wanted = || {
-            assigned
-                .get()
-                .get::<Task>(self.id)
-                .is_some_and(|it| it.is_wanted())
-        };
-        while names.iter().any(|it| volumes.is_held(it))
-            && is_wanted()
-            && !*assigned.shutdown().borrow()
-        {
+        while names.iter().any(|it| volumes.is_held(it)) && self.is_wanted() {
             sleep(POLL / 4).await;
         }
+    }
+
+    /// Waits for tied directories that are missing, as on a disk that is not mounted yet.
+    async fn await_directories(&self, tied: Vec<PathBuf>) -> Result<()> {
+        for path in tied {
+            let error = format!(
+                "directory {} is missing, and has had the service's files: restore it, or create it to start empty",
+                path.display()
+            );
+            let mut waiting = Some(TaskStatus {
+                error: error.clone(),
+                ..status(TaskState::Starting, "waiting for its directory")
+            });
+            while !tokio::fs::try_exists(&path).await? {
+                ensure!(self.is_wanted(), error);
+                if let Some(waiting) = waiting.take() {
+                    // The receiver is gone during shutdown.
+                    let _ = self.statuses.send((self.id, waiting)).await;
+                }
+                sleep(POLL).await;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_wanted(&self) -> bool {
+        let assigned = &self.host.assigned;
+        assigned
+            .get()
+            .get::<Task>(self.id)
+            .is_some_and(|task| task.is_wanted())
+            && !*assigned.shutdown().borrow()
     }
 
     /// Keeps a prune from taking its volumes after the node has left the cluster.

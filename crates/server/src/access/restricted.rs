@@ -66,10 +66,13 @@ struct Restricted {
     grant: Grant,
 }
 
-/// Calls the operation; the two whose permission depends on their arguments go through `updates`.
+/// Calls the operation; the three whose permission depends on their arguments go through `updates`.
 macro_rules! call {
     ($api:expr, update_service($($argument:ident)*)) => {
         Box::pin(updates::service($api, $($argument),*))
+    };
+    ($api:expr, apply_stack($($argument:ident)*)) => {
+        Box::pin(updates::stack($api, $($argument),*))
     };
     ($api:expr, update_node($($argument:ident)*)) => {
         Box::pin(updates::node($api, $($argument),*))

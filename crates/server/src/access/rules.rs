@@ -30,17 +30,17 @@ pub(super) const RULES: Rules = rules! {
         history node_history node_metrics task_usage service_usage overview node_work task_container node_usage backup_status list_backups
         service_logs task_logs list_data data volume_size cluster_volumes volume_owner volume_claims unmoved_volumes check_volume stack_history
         container_logs container_size wait_for_container processes usage;
-    // `updates` limits the last two.
+    // `updates` limits the last three.
     Operate:
-        run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node;
+        run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready apply_stack update_service update_node;
     // `process_table` runs ps(1) as root, and a plan shows the data of configs.
     Admin:
         watch send collect rotate_key leave
         found join restore unlock leave_cluster force_leave_cluster update_cluster back_up
         unlock_key rotate_unlock_key replace_authority join_tokens rotate_token
         remove force_remove_node create_service create_data update_data attach create_network update_network
-        migration_step plan_service plan_stack apply_stack remove_stack tokens create_token remove_token check_token
-        create_address move_address update_address remove_address add_blocks remove_block
+        migration_step plan_service plan_stack remove_stack tokens create_token remove_token check_token
+        create_address move_address update_address remove_address add_blocks remove_block change_port_rule
         pull_image push_image image_digest check_login save_images load_images import_image
         build_image prune_builds tag_image remove_image prune_images
         enable_backups disable_backups start_backups check_backups restore_volumes restore_cluster node_backup

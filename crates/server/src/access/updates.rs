@@ -1,7 +1,7 @@
 //! The updates that the role `operate` may make. Clients send a whole specification, so the difference decides.
 
 use api::cluster::{Change, Mode, NodeSpec, References, ServiceSpec};
-use api::{Accepted, ClientError, NodeApi, Reason};
+use api::{Accepted, ClientError, NodeApi, Reason, StackReport, StackStep};
 use axum::http::StatusCode;
 
 use super::refusal;
@@ -52,6 +52,25 @@ pub(super) async fn node(
         "change the availability of a node",
     )?;
     api.update_node(&current.id, strict, change).await
+}
+
+/// Takes the last step of a rollback, which states nothing.
+pub(super) async fn stack(
+    api: &dyn NodeApi,
+    name: &str,
+    step: &StackStep,
+) -> Result<StackReport, ClientError> {
+    let last = StackStep {
+        finish: step.finish || step.hold.is_none(),
+        wait: step.wait,
+        hold: step.hold.clone(),
+        ..StackStep::default()
+    };
+    if *step != last {
+        let message = "a deploy needs the role admin: the role operate may only roll a stack back";
+        return Err(refusal(StatusCode::FORBIDDEN, message.to_owned()));
+    }
+    api.apply_stack(name, &last).await
 }
 
 /// Judges an update that was compared with the version `compared`, and that states the version `stated`.

@@ -1,17 +1,14 @@
-use std::slice;
-
+use api::Accepted;
 use api::cluster::{Change, Scale, Service, ServicePort, ServiceSpec, ServiceVip, UpdateStatus};
-use api::{Accepted, Caller};
-use control::command::{self, Rollback};
+use control::command::{self, Request, Verb};
 use control::{Draft, State, TaskState, UpdateState};
 use images::Name;
-use model::Id;
 use model::spec::{Capabilities, Container, FOLLOWS_TAG_LABEL, Mode};
+use raft::NotDone;
 
-use super::address::reach_warnings;
+use super::observation::observe;
 use super::spec::{self, Same as _};
-use super::volume::existing;
-use super::{BadSpec, own_ports, swarm_claims, timestamp};
+use super::{BadSpec, own_ports, timestamp};
 use crate::Handle;
 use crate::ThisNode;
 use crate::refusal::Refusal;
@@ -113,8 +110,10 @@ async fn follow_tag(
     spec: &mut model::spec::ServiceSpec,
     now: &model::spec::ServiceSpec,
 ) -> Result<Option<String>, Refusal> {
+    let mut completed = spec.clone();
+    command::keep_added_mounts(&mut completed, now);
     let (task, before) = (&mut spec.task, &now.task);
-    let replaces = control::restarts_process(before, task);
+    let replaces = control::restarts_process(before, &completed.task);
     let same = task.process.container.as_mut().filter(|it| {
         before
             .process
@@ -177,89 +176,74 @@ pub(super) fn keep_login(wanted: &mut model::spec::ServiceSpec, now: &model::spe
     }
 }
 
-pub(crate) async fn plan(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Accepted, Refusal> {
-    let manager = agent.manager()?;
-    let state = manager.latest().await?;
-    let wanted = accept(agent, &state, wanted)?;
-    let mut draft = Draft::new(&state, manager.now(), 0);
-    command::create_service(&mut draft, wanted.clone()).map_err(raft::NotDone::from)?;
-    Ok(Accepted {
-        id: String::new(),
-        warnings: command::service_warnings(&draft, &wanted, &[]),
-    })
+/// Whether an admission is committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Effect {
+    Plan,
+    Commit { forces_data: bool },
 }
 
-pub(crate) async fn create(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Accepted, Refusal> {
+const COMMIT: Effect = Effect::Commit { forces_data: false };
+
+/// Has `control` admit a change, with what the nodes know about it.
+async fn submit(
+    agent: &ThisNode,
+    state: &State,
+    verb: Verb<'_>,
+    effect: Effect,
+) -> Result<Accepted, Refusal> {
     let manager = agent.manager()?;
-    let task = &wanted.task;
+    let (present, stated) = verb.resolve(state).map_err(NotDone::from)?;
+    let observation = observe(agent, state, &[&stated]).await;
+    let request = Request {
+        verb,
+        forces_data: effect == Effect::Commit { forces_data: true },
+        observed: &observation.observed,
+    };
+    let admit = |draft: &mut Draft| command::admit(draft, request.clone());
+    let (id, notes) = if effect == Effect::Plan {
+        let admitted = admit(&mut Draft::new(state, manager.now(), 0)).map_err(NotDone::from)?;
+        (String::new(), admitted.notes)
+    } else {
+        let admitted = manager.command(admit).await?;
+        (admitted.id.to_string(), admitted.notes)
+    };
+    let mut warnings = Vec::from_iter(notes.iter().map(ToString::to_string));
+    warnings.extend([observation.warnings, observation.other_options].concat());
+    if present.is_some_and(|present| command::changes_access(&present.spec, &stated)) {
+        warnings.extend(super::gather::unreached(agent, state).await);
+    }
+    Ok(Accepted { id, warnings })
+}
+
+/// Answers as [`create`] does, but looks up no image.
+pub(crate) async fn plan(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Accepted, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    check_networks(agent, wanted).await?;
+    let spec = accept(agent, &state, wanted)?;
+    submit(agent, &state, Verb::Create(spec), Effect::Plan).await
+}
+
+pub(crate) async fn create(agent: &ThisNode, stated: &ServiceSpec) -> Result<Accepted, Refusal> {
+    let manager = agent.manager()?;
+    let task = &stated.task;
     // The log itself refuses a name that is taken.
     let needs_others =
-        task.networks.len() + task.secrets.len() + task.configs.len() + wanted.ports.len() > 0;
+        task.networks.len() + task.secrets.len() + task.configs.len() + stated.ports.len() > 0;
     let state = if needs_others || !manager.leads() {
         manager.latest().await?
     } else {
         manager.state()
     };
-    check_networks(agent, wanted).await?;
-    let stated = wanted;
+    check_networks(agent, stated).await?;
     let mut wanted = accept(agent, &state, stated)?;
-    command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
-    let unchecked = swarm_claims::check(agent, &state, slice::from_ref(&wanted)).await?;
-    let mut inherited = command::inherit_ports(&state, &mut wanted);
-    inherited.extend(unchecked);
-    inherited.extend(reach_warnings(agent, &state, slice::from_ref(&wanted)));
-    inherited.extend(command::disruption_warnings(&state, &wanted));
-    drop(state);
     let warning = resolve_image(agent, stated, &mut wanted, None).await?;
-    let existing = existing::find(agent, &manager.state(), &[&wanted]).await;
-    let caller = Caller::current();
-    let creating = manager.command(|draft| {
-        let before = State::clone(draft);
-        command::check_successor(draft, &wanted, caller.age())?;
-        if let Some(reasons) = command::refuse_once(draft, &wanted, caller.age()) {
-            let pruned = agent.removals.of(&caller);
-            return Ok(Err(command::undo_prune(
-                draft,
-                &wanted,
-                reasons,
-                &pruned,
-                caller.age(),
-            )));
-        }
-        let id = command::create_service(draft, wanted.clone())?;
-        existing.apply(draft, id)?;
-        Ok(Ok(conclude(draft, &before, id)))
-    });
-    let mut accepted = creating.await?.map_err(raft::NotDone::from)?;
-
+    let effect = Effect::Commit {
+        forces_data: stated.force_data,
+    };
+    let mut accepted = submit(agent, &state, Verb::Create(wanted), effect).await?;
     accepted.warnings.extend(warning);
-    accepted
-        .warnings
-        .extend(command::service_warnings(&manager.state(), &wanted, &[]));
-    accepted.warnings.extend(existing.into_warnings());
-    accepted.warnings.extend(inherited);
     Ok(accepted)
-}
-
-/// Ends a command that has created or changed a service since `before`.
-fn conclude(draft: &mut Draft, before: &State, id: Id) -> Accepted {
-    command::note_other_client(draft, before);
-    let mut warnings = Vec::new();
-    if let Some(control::Service { spec, .. }) = draft.get(id).map(AsRef::as_ref) {
-        warnings = command::volume_warnings(before, spec, &[]);
-        if spec.mode.is_global()
-            || spec
-                .task
-                .process
-                .container
-                .iter()
-                .any(|it| !it.mounts.is_empty())
-        {
-            warnings.extend(command::obstacles(draft, spec));
-        }
-    }
-    let id = id.to_string();
-    Accepted { id, warnings }
 }
 
 pub(crate) async fn update(
@@ -267,10 +251,8 @@ pub(crate) async fn update(
     name: &str,
     change: &Change<ServiceSpec>,
 ) -> Result<Accepted, Refusal> {
-    let manager = agent.manager()?;
-    let state = manager.latest().await?;
+    let state = agent.manager()?.latest().await?;
     let found = state.find::<control::Service>(name)?;
-    let id = found.id;
     check_networks(agent, &change.spec).await?;
     let mut wanted = accept(agent, &state, &change.spec)?;
     let task = &change.spec.task;
@@ -285,46 +267,18 @@ pub(crate) async fn update(
         wanted.task.process.capabilities = changed;
     }
     keep_login(&mut wanted, &found.spec);
-    command::check_docker_deploy(&state, &wanted).map_err(raft::NotDone::from)?;
-    let unchecked = swarm_claims::check(agent, &state, slice::from_ref(&wanted)).await?;
-    let mut inherited = command::inherit_ports(&state, &mut wanted);
-    inherited.extend(unchecked);
-    inherited.extend(reach_warnings(agent, &state, slice::from_ref(&wanted)));
-    let kept = command::keep_completed(&state, &found, &mut wanted);
     let stale = follow_tag(agent, &mut wanted, &found.spec).await?;
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;
-    let warning = warning.or(stale);
-    let existing = existing::find(agent, &state, &[&wanted]).await;
-    let updating = manager.command(|draft| {
-        let (before, version, spec) = (State::clone(draft), change.version, wanted.clone());
-        command::update_service(draft, id, version, spec, Rollback::None)?;
-        existing.apply(draft, id)?;
-        command::check_obstacles(&before, draft, &wanted)?;
-        Ok(conclude(draft, &before, id))
-    });
-    let mut accepted = updating.await?;
-    accepted.warnings.extend(warning.into_iter().chain(kept));
-    accepted
-        .warnings
-        .extend(command::service_warnings(&state, &wanted, &[]));
-    accepted
-        .warnings
-        .extend(command::disruption_warnings(&state, &wanted));
-    if command::changes_access(&found.spec, &wanted) {
-        accepted
-            .warnings
-            .extend(super::gather::unreached(agent, &state).await);
-    }
-    // It may be a `docker stack deploy`, which replaces all labels.
-    let replaces_all = change.spec.docker.is_some() && control::stack_of(&wanted.labels).is_some();
-    accepted.warnings.extend(command::update_losses(
-        &state,
-        &found.spec,
-        &wanted,
-        replaces_all,
-    ));
-    accepted.warnings.extend(existing.into_warnings());
-    accepted.warnings.extend(inherited);
+    let verb = Verb::Update {
+        id: found.id,
+        version: change.version,
+        spec: wanted,
+    };
+    let effect = Effect::Commit {
+        forces_data: change.spec.force_data,
+    };
+    let mut accepted = submit(agent, &state, verb, effect).await?;
+    accepted.warnings.extend(warning.or(stale));
     Ok(accepted)
 }
 
@@ -333,75 +287,23 @@ pub(crate) async fn scale(
     name: &str,
     scale: &Scale,
 ) -> Result<Accepted, Refusal> {
-    let (manager, replicas) = (agent.manager()?, scale.replicas);
-    let state = manager.latest().await?;
-    let found = state.find::<control::Service>(name)?;
-    let mode = match found.spec.mode {
-        Mode::Replicated { .. } => Mode::Replicated { replicas },
-        Mode::ReplicatedJob { concurrent, .. } => Mode::ReplicatedJob {
-            concurrent,
-            total: replicas,
-        },
-        Mode::Global | Mode::GlobalJob => {
-            let text = "scale can only be used with replicated or replicated-job mode";
-            return Err(Refusal::Unusable(text.to_owned()));
-        }
+    let state = agent.manager()?.latest().await?;
+    let verb = Verb::Scale {
+        id: state.find::<control::Service>(name)?.id,
+        replicas: scale.replicas,
+        keeps_previous: scale.keep_previous,
     };
-    let scaled = model::spec::ServiceSpec {
-        mode,
-        ..found.spec.clone()
-    };
-    let existing = existing::find(agent, &state, &[&scaled]).await;
-    let scaling = manager.command(|draft| {
-        let now = draft.find::<control::Service>(&found.id.to_string())?;
-        let mut spec = now.spec.clone();
-        spec.mode = mode;
-        let before = State::clone(draft);
-        if scale.keep_previous {
-            command::adjust_service(draft, now.id, spec.clone())?;
-        } else {
-            command::update_service(
-                draft,
-                now.id,
-                now.meta.version,
-                spec.clone(),
-                Rollback::None,
-            )?;
-        }
-        existing.apply(draft, now.id)?;
-        command::check_obstacles(&before, draft, &spec)?;
-        Ok(conclude(draft, &before, now.id))
-    });
-    let mut accepted = scaling.await?;
-    accepted.warnings.extend(existing.into_warnings());
-    Ok(accepted)
+    submit(agent, &state, verb, COMMIT).await
 }
 
 pub(crate) async fn restart(agent: &ThisNode, name: &str) -> Result<Accepted, Refusal> {
-    let manager = agent.manager()?;
-    let state = manager.latest().await?;
+    let state = agent.manager()?.latest().await?;
     let found = state.find::<control::Service>(name)?;
-    let existing = existing::find(agent, &state, &[&found.spec]).await;
-    let restarting = manager.command(|draft| {
-        let now = draft.find::<control::Service>(&found.id.to_string())?;
-        let (before, mut spec) = (State::clone(draft), now.spec.clone());
-        spec.task.force = spec.task.force.wrapping_add(1);
-        command::adjust_service(draft, now.id, spec.clone())?;
-        existing.apply(draft, now.id)?;
-        command::check_obstacles(&before, draft, &spec)?;
-        Ok(conclude(draft, &before, now.id))
-    });
-    let mut accepted = restarting.await?;
-    let moved = found
-        .spec
-        .task
-        .process
-        .container
-        .as_ref()
-        .and_then(|it| moved_tag(agent, &it.image));
+    let mut accepted = submit(agent, &state, Verb::Restart(found.id), COMMIT).await?;
+    let container = found.spec.task.process.container.as_ref();
     accepted
         .warnings
-        .extend(moved.into_iter().chain(existing.into_warnings()));
+        .extend(container.and_then(|container| moved_tag(agent, &container.image)));
     Ok(accepted)
 }
 
@@ -410,44 +312,19 @@ pub(crate) async fn roll_back(
     name: &str,
     version: Option<u64>,
 ) -> Result<Accepted, Refusal> {
-    let manager = agent.manager()?;
-    let state = manager.latest().await?;
-    let found = state.find::<control::Service>(name)?;
-    let existing = existing::find(agent, &state, &Vec::from_iter(found.previous.as_deref())).await;
-    let going_back = manager.command(|draft| {
-        let (before, now) = (State::clone(draft), draft.find::<control::Service>(name)?);
-        if let Some(version) = version {
-            command::check_version(&*now, version)?;
-        }
-        command::roll_back_service(draft, now.id)?;
-        existing.apply(draft, now.id)?;
-        if let Some(previous) = &now.previous {
-            command::check_obstacles(&before, draft, previous)?;
-        }
-        Ok(conclude(draft, &before, now.id))
-    });
-    let mut accepted = going_back.await?;
-    if let Some(previous) = &found.previous {
-        accepted
-            .warnings
-            .extend(command::service_warnings(&state, previous, &[]));
-        accepted
-            .warnings
-            .extend(reach_warnings(agent, &state, slice::from_ref(previous)));
-        accepted
-            .warnings
-            .extend(command::update_losses(&state, &found.spec, previous, true));
-        accepted
-            .warnings
-            .extend(command::disruption_warnings(&state, previous));
-        if command::changes_access(&found.spec, previous) {
-            accepted
-                .warnings
-                .extend(super::gather::unreached(agent, &state).await);
-        }
+    let state = agent.manager()?.latest().await?;
+    let id = state.find::<control::Service>(name)?.id;
+    submit(agent, &state, Verb::Rollback { id, version }, COMMIT).await
+}
+
+pub(super) fn tie(state: &State, service: &str, tie: &control::Tie) -> api::Tie {
+    api::Tie {
+        service: service.to_owned(),
+        source: tie.source.clone(),
+        target: tie.target.clone(),
+        node: tie.node.clone(),
+        is_absent: tie.absence(state).is_some(),
     }
-    accepted.warnings.extend(existing.into_warnings());
-    Ok(accepted)
 }
 
 /// The numbers of a service's tasks that run, and that are to run.
@@ -487,7 +364,7 @@ pub(super) fn service(state: &State, service: &control::Service) -> Service {
         running,
         desired,
         completed: completed.count() as u64,
-        failed: service.spec.mode.is_job() && command::has_job_failed(state, service),
+        failed: service.spec.mode.is_job() && control::has_job_failed(state, service),
         iteration: service.iteration,
         spec: spec::wire_service(state, &service.spec),
         previous_spec: previous.map(|spec| spec::wire_service(state, spec)),
@@ -495,6 +372,12 @@ pub(super) fn service(state: &State, service: &control::Service) -> Service {
         ports: service.endpoint.ports.iter().map(port).collect(),
         update: service.update.as_ref().map(update_status),
         schedule: super::upkeep::schedule(service),
+        ties: Vec::from_iter(
+            service
+                .holding_ties()
+                .iter()
+                .map(|own| tie(state, service.spec.name.as_str(), own)),
+        ),
         rebalance: service.rebalance.as_ref().map(|it| api::RebalanceStatus {
             remaining: it.moves.len() as u64,
             error: it.error.clone(),

@@ -1,5 +1,6 @@
 //! Stacks. `control` decides their changes; this module translates specs and reports, and looks up images.
 
+mod history;
 mod hold;
 mod images;
 mod report;
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use api::{Stack, StackReport, StackStep};
 use control::command::{
-    self, CommandError, DeployStep, RollbackScope, StackRefusal, StackRemarks, stack_members,
+    self, CommandError, DeployStep, StackRefusal, StackRemarks, StackRollback, stack_members,
 };
 use control::{
     Draft, Network, Node, NodeState, Revision, Service, StackHistory, State, Task, TaskState,
@@ -22,10 +23,11 @@ use raft::{Manager, NotDone};
 
 use tokio::time::timeout;
 
-use super::volume::existing::{self, Existing};
-use super::{gather, service, timestamp};
+use super::observation::observe;
+use super::{gather, service};
 use crate::ThisNode;
 use crate::refusal::Refusal;
+pub(crate) use history::history;
 pub(crate) use hold::hold;
 use images::Lookups;
 use report::Values;
@@ -48,7 +50,9 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Stack>, Refusal> {
             services: Vec::new(),
             running: 0,
             desired: 0,
-            can_roll_back: history.is_some_and(|it| it.previous.is_some() && !it.is_stalled),
+            can_roll_back: history.is_some_and(|history| {
+                history.rollback_target().is_some() || history.previous.is_some()
+            }),
             failed_jobs: Vec::new(),
         });
         stack.services.push(member.spec.name.to_string());
@@ -56,7 +60,7 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Stack>, Refusal> {
             let (running, desired) = service::task_counts(&state, member);
             stack.running += running;
             stack.desired += desired;
-        } else if command::has_job_failed(&state, member) {
+        } else if control::has_job_failed(&state, member) {
             stack.failed_jobs.push(member.spec.name.to_string());
         }
     }
@@ -71,15 +75,13 @@ pub(crate) async fn plan(
 ) -> Result<StackReport, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let (mut wanted, mut inherited) = wanted::revision(agent, &state, name, step).await?;
-    inherited.extend(super::swarm_claims::check(agent, &state, &wanted.services).await?);
+    let mut wanted = wanted::revision(agent, &state, name, step).await?;
     let lookups = if step.hold.is_some() {
         Lookups::All
     } else {
         Lookups::Requested
     };
     let mut report = images::pin(agent, &state, (&mut wanted, step), lookups).await?;
-    report.warnings.extend(inherited);
     let mut draft = Draft::new(&state, manager.now(), fastrand::u128(..));
     if step.finish {
         // A client finishes when the old tasks are gone, which would keep their secrets and networks.
@@ -90,10 +92,10 @@ pub(crate) async fn plan(
                 .for_each(|it| draft.remove::<Task>(it.id));
         }
     }
-    let existing = existing(agent, &state, &wanted, step).await?;
-    report
-        .warnings
-        .extend(deploy(&mut draft, name, (&wanted, step), &existing).map_err(NotDone::from)?);
+    let (deploy, warnings) = deploy_step(agent, &state, &wanted, step).await?;
+    report.warnings.extend(warnings);
+    let warnings = command::deploy_stack(&mut draft, name, &wanted, &deploy);
+    report.warnings.extend(warnings.map_err(NotDone::from)?);
     report.changes = report::changes(&state, &draft, name, Values::of(step.show_values));
     let concerned = wanted
         .services
@@ -127,17 +129,15 @@ pub(crate) async fn apply(
 ) -> Result<StackReport, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let (mut wanted, mut inherited) = wanted::revision(agent, &state, name, step).await?;
-    inherited.extend(super::swarm_claims::check(agent, &state, &wanted.services).await?);
+    let mut wanted = wanted::revision(agent, &state, name, step).await?;
     let mut pinned = images::pin(agent, &state, (&mut wanted, step), Lookups::All).await?;
-    pinned.warnings.extend(inherited);
-    let existing = existing(agent, &state, &wanted, step).await?;
-    let hold = step.hold.as_deref().map(hold::id).transpose()?;
+    let (deploy, warnings) = deploy_step(agent, &state, &wanted, step).await?;
+    pinned.warnings.extend(warnings);
     let deploying = change(&manager, name, |draft| {
-        command::check_hold(draft, name, hold)?;
+        command::check_hold(draft, name, deploy.hold)?;
         Ok(StackRemarks {
-            warnings: deploy(draft, name, (&wanted, step), &existing)?,
-            failures: Vec::new(),
+            warnings: command::deploy_stack(draft, name, &wanted, &deploy)?,
+            ..StackRemarks::default()
         })
     });
     let mut report = deploying.await?;
@@ -157,88 +157,35 @@ pub(crate) async fn apply(
     Ok(report)
 }
 
-/// Takes a step, and returns warnings.
-fn deploy(
-    draft: &mut Draft,
-    name: &str,
-    (wanted, step): (&Revision, &StackStep),
-    existing: &Existing,
-) -> Result<Vec<String>, CommandError> {
+/// A step with what the nodes know about its services, and warnings. Options of volumes that would have no effect are refused.
+async fn deploy_step(
+    agent: &ThisNode,
+    state: &State,
+    wanted: &Revision,
+    step: &StackStep,
+) -> Result<(DeployStep, Vec<String>), Refusal> {
+    let services = BTreeSet::from_iter(step.services.iter().cloned());
+    let specs = wanted
+        .services
+        .iter()
+        .filter(|spec| services.contains(spec.name.as_str()));
+    let observation = observe(agent, state, &Vec::from_iter(specs)).await;
+    if !observation.other_options.is_empty() {
+        return Err(Refusal::Busy(observation.other_options.join("; ")));
+    }
+    let forced = step.spec.services.iter().filter(|spec| spec.force_data);
     let step = DeployStep {
-        services: step.services.iter().cloned().collect(),
+        services,
         rerun: step.rerun.iter().cloned().collect(),
         prune: step.prune,
         finish: step.finish,
         is_last: step.last,
         is_detached: !step.wait,
+        hold: step.hold.as_deref().map(hold::id).transpose()?,
+        forces_data: forced.map(|spec| spec.name.clone()).collect(),
+        observed: observation.observed,
     };
-    let warnings = command::deploy_stack(draft, name, wanted, &step)?;
-    for service in &step.services {
-        if let Some(id) = draft.named::<Service>(service).map(|it| it.id) {
-            existing.apply(draft, id)?;
-        }
-    }
-    Ok([warnings, existing.warnings.clone()].concat())
-}
-
-/// The volumes that nodes have for the services of a step. Options that would have no effect are refused.
-async fn existing(
-    agent: &ThisNode,
-    state: &State,
-    wanted: &Revision,
-    step: &StackStep,
-) -> Result<Existing, Refusal> {
-    let specs = wanted
-        .services
-        .iter()
-        .filter(|it| step.services.iter().any(|name| name == it.name.as_str()));
-    let existing = existing::find(agent, state, &specs.collect::<Vec<_>>()).await;
-    if existing.other_options.is_empty() {
-        Ok(existing)
-    } else {
-        Err(Refusal::Busy(existing.other_options.join("; ")))
-    }
-}
-
-pub(crate) async fn history(
-    agent: &ThisNode,
-    name: &str,
-    values: bool,
-) -> Result<api::StackHistory, Refusal> {
-    let manager = agent.manager()?;
-    let state = manager.latest().await?;
-    let history = state.named::<StackHistory>(name);
-    let hold = history.and_then(|it| it.held_at(manager.now()));
-    let ties = history.iter().flat_map(|it| it.ties());
-    let ties = ties.filter(|(_, tie)| {
-        state
-            .all::<Node>()
-            .any(|it| control::meets(it, std::slice::from_ref(tie)))
-    });
-    let directories =
-        BTreeMap::from_iter(ties.map(|(path, tie)| (path.to_owned(), tie.to_string())));
-    if hold.is_none() && directories.is_empty() && stack_members::<Service>(&state, name).is_empty()
-    {
-        return Err(not_found(name));
-    }
-    let mut draft = Draft::new(&state, manager.now(), fastrand::u128(..));
-    let rollback = command::roll_back_stack(&mut draft, name, RollbackScope::Any).ok();
-    Ok(api::StackHistory {
-        name: name.to_owned(),
-        directories,
-        holder: hold.map(|it| it.holder.clone()),
-        held_since: hold.map(|it| timestamp(it.since)),
-        is_unfinished: history.is_some_and(|it| it.is_deploying || it.is_rolling_back),
-        changed_by_others: history
-            .map(|it| it.changed_by_others.clone())
-            .unwrap_or_default(),
-        rollback: rollback.map(|StackRemarks { warnings, failures }| StackReport {
-            changes: report::changes(&state, &draft, name, Values::of(values)),
-            warnings,
-            failures,
-            ..StackReport::default()
-        }),
-    })
+    Ok((step, observation.warnings))
 }
 
 pub(crate) async fn roll_back(
@@ -246,6 +193,7 @@ pub(crate) async fn roll_back(
     name: &str,
     hold: Option<String>,
     force: bool,
+    to: Option<u64>,
 ) -> Result<StackReport, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
@@ -253,17 +201,16 @@ pub(crate) async fn roll_back(
         return Err(not_found(name));
     }
     let hold = hold.as_deref().map(hold::id).transpose()?;
-    let scope = if force {
-        RollbackScope::Any
-    } else {
-        RollbackScope::OneRelease
+    let request = StackRollback {
+        to,
+        is_forced: force,
     };
     let rolling_back = change(&manager, name, |draft| {
         command::check_hold(draft, name, hold)?;
-        command::roll_back_stack(draft, name, scope)
+        command::roll_back_stack(draft, name, request)
     });
     match rolling_back.await {
-        Err(NotDone::Refused(error @ CommandError::Stack(StackRefusal::NoRevision(_)))) => {
+        Err(NotDone::Refused(error @ CommandError::Stack(StackRefusal::NoEarlierRelease(_)))) => {
             Err(Refusal::Busy(error.to_string()))
         }
         outcome => Ok(outcome?),
@@ -279,7 +226,7 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<StackReport, 
     let removing = change(&manager, name, |draft| {
         Ok(StackRemarks {
             warnings: command::remove_stack_services(draft, name),
-            failures: Vec::new(),
+            ..StackRemarks::default()
         })
     });
     let mut report = removing.await?;
@@ -289,8 +236,8 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<StackReport, 
     let removing = change(&manager, name, |draft| {
         let refusals = command::remove_stack_resources(draft, name);
         Ok(StackRemarks {
-            warnings: Vec::new(),
             failures: refusals.iter().map(ToString::to_string).collect(),
+            ..StackRemarks::default()
         })
     });
     let rest = removing.await?;
@@ -375,12 +322,17 @@ async fn change(
 ) -> Result<StackReport, NotDone> {
     let changing = manager.command(|draft| {
         let before = State::clone(draft);
-        let StackRemarks { warnings, failures } = command(draft)?;
+        let StackRemarks {
+            warnings,
+            failures,
+            release,
+        } = command(draft)?;
         let changes = report::changes(&before, draft, name, Values::Hidden);
         Ok(StackReport {
             changes,
             warnings,
             failures,
+            release,
             ..StackReport::default()
         })
     });

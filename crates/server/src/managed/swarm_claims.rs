@@ -12,28 +12,27 @@ use crate::refusal::Refusal;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Refuses twins. Returns a warning if a dockerd does not answer.
-pub(super) async fn check(
+/// What the dockerds have, if one of the specs may take any of it, and a warning if a dockerd does not answer.
+pub(super) async fn observe(
     agent: &ThisNode,
     state: &State,
-    specs: &[ServiceSpec],
-) -> Result<Option<String>, Refusal> {
-    let specs = Vec::from_iter(specs.iter().filter(|it| command::may_add_claims(state, it)));
-    if specs.is_empty() {
-        return Ok(None);
+    specs: &[&ServiceSpec],
+) -> (Vec<SwarmClaim>, Option<String>) {
+    if !specs
+        .iter()
+        .any(|spec| command::may_add_claims(state, spec))
+    {
+        return (Vec::new(), None);
     }
     let mut live = ask(agent, state).await;
     live.used
         .extend(live.volumes.into_iter().map(SwarmClaim::Volume));
-    for spec in specs {
-        command::check_swarm_claims(state, spec, &live.used).map_err(raft::NotDone::from)?;
-    }
     let silent = live
         .silent
         .iter()
         .filter_map(|it| state.find::<Node>(it).ok());
     let silent = Vec::from_iter(silent.map(|it| state.node_name(it.id))).join(", ");
-    Ok((!silent.is_empty()).then(|| format!("dockerd on {silent} does not answer, and may have got the same names, ports or volumes since the last `netctl migrate`")))
+    (live.used, (!silent.is_empty()).then(|| format!("dockerd on {silent} does not answer, and may have got the same names, ports or volumes since the last `netctl migrate`")))
 }
 
 pub(crate) async fn unmoved_volumes(

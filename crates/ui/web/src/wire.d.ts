@@ -186,7 +186,7 @@ interface Values {
     Holder: string | null;
     IsUnfinished: boolean;
     ChangedByOthers: string[];
-    Rollback: { Changes: StackChange[]; Warnings: string[]; Failures: string[] } | null;
+    Rollback: { Release: number; Changes: StackChange[]; Warnings: string[]; Failures: string[] } | null;
   };
 }
 /** The last value, and the error if the last answer was one. */

@@ -26,12 +26,11 @@ pub(super) struct Hold {
 pub(super) async fn holding<'a>(
     client: &Client,
     waiting: &Waiting,
-    force_data: bool,
     console: &mut Console<'a>,
     work: impl AsyncFnOnce(Hold, &mut Console<'a>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let stack = console.outcome.name.clone();
-    let hold = take(client, waiting, force_data, console).await?;
+    let hold = take(client, waiting, console).await?;
     let id = hold.id.clone();
     let renewing = async {
         loop {
@@ -57,7 +56,6 @@ pub(super) async fn holding<'a>(
 async fn take(
     client: &Client,
     waiting: &Waiting,
-    force_data: bool,
     console: &mut Console<'_>,
 ) -> Result<Hold, Failure> {
     let user = env::var("SUDO_USER").or_else(|_| env::var("USER"));
@@ -70,7 +68,7 @@ async fn take(
             process::id()
         ),
         force: waiting.force,
-        force_data,
+        force_data: false,
     };
     let (start, limit) = (Instant::now(), Duration::from_millis(waiting.timeout));
     let mut has_waited = false;

@@ -33,16 +33,19 @@ impl Plan {
         let before = Snapshot::read(client, &project.name).await?;
         let history = match client.stack_history(&project.name, false).await {
             // The stack is new.
-            Err(error) if error.status() == Some(404) => api::StackHistory::default(),
+            Err(error) if error.status() == Some(404) => api::StackHistory {
+                ties: Some(Vec::new()),
+                ..api::StackHistory::default()
+            },
             history => history?,
         };
+        if history.ties.is_none() && project.has_written_binds() {
+            let text = "this manager does not say where the stack has its directories: upgrade it, or use its own netctl";
+            return Err(Failure::Over(text.to_owned()));
+        }
         let site = Site {
             is_forced: wanted.force_data,
-            left: history
-                .directories
-                .into_iter()
-                .chain(before.untied_directories())
-                .collect(),
+            ties: history.ties.unwrap_or_default(),
             ..site(client, (project, wanted), &before).await?
         };
         let mut deployment = project.deployment(&source::Disk, &site)?;
@@ -80,11 +83,6 @@ impl Plan {
             .keys()
             .filter(|name| services.iter().all(|it| it.name != **name));
         let finish = !is_repeated || services.len() == count || others.all(|it| before.works(it));
-        if is_repeated && !before.services.is_empty() {
-            console.warn(format!(
-                "the last deploy or rollback of {name} has not finished, so a rollback returns to it only if all of it runs by now: see `netctl stack history {name}`"
-            ));
-        }
         let step = StackStep {
             spec: deployment.spec,
             services: services.iter().map(|it| it.name.clone()).collect(),

@@ -122,8 +122,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
         self.step.finish = is_complete;
     }
 
-    /// Runs to the end, to the time limit, or until Ctrl-C. Only a success, or `--detach`, finishes the revision, so that a rollback after
-    /// any number of failed attempts restores the last one that has worked.
+    /// Runs to the end, to the time limit, or until Ctrl-C. Only a success, or `--detach`, finishes the deploy.
     pub(super) async fn run(
         mut self,
         snapshot: Snapshot,

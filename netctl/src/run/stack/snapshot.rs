@@ -1,10 +1,10 @@
 //! One look at a stack.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use api::cluster::{Mode, MountKind, Service, Task};
-use api::{Client, ClientError, DATA_DIRS_LABEL, NodeApi as _, STACK_LABEL};
+use api::cluster::{Service, Task};
+use api::{Client, ClientError, NodeApi as _, STACK_LABEL};
 
 use crate::judge::{Judge, Status, is_job, is_stuck};
 
@@ -41,28 +41,6 @@ impl Snapshot {
 
     pub(super) fn service(&self, name: &str) -> Option<&Service> {
         self.services.get(name).map(|(service, _)| service)
-    }
-
-    /// The directories that tasks write on one node without a tie, as after `docker stack deploy`, with a constraint for that node.
-    pub(super) fn untied_directories(&self) -> impl Iterator<Item = (String, String)> {
-        let mut nodes = BTreeMap::<_, BTreeSet<_>>::new();
-        for (Service { spec, .. }, tasks) in self.services.values() {
-            let is_single = spec.mode == (Mode::Replicated { replicas: 1 })
-                && !spec.labels.contains_key(DATA_DIRS_LABEL);
-            let running = tasks.iter().filter(|it| is_single && it.state == "running");
-            let mounts = spec.task.container.iter().flat_map(|it| &it.mounts);
-            let written = mounts.filter(|it| it.kind == MountKind::Bind && !it.read_only);
-            for path in written.filter_map(|it| it.source.as_ref()) {
-                nodes
-                    .entry(path)
-                    .or_default()
-                    .extend(running.clone().map(|it| &it.node));
-            }
-        }
-        let single = nodes.into_iter().filter(|(_, nodes)| nodes.len() == 1);
-        single.filter_map(|(path, nodes)| {
-            Some((path.clone(), format!("node.hostname=={}", nodes.first()?)))
-        })
     }
 
     /// Whether managers have given up a service.

@@ -119,23 +119,6 @@ pub(in crate::command) fn warnings(
         .collect()
 }
 
-/// Those about the ports that a new service may take from containers, or from `is_earlier` services.
-pub(in crate::command) fn displacements(
-    state: &State,
-    spec: &ServiceSpec,
-    is_earlier: impl Fn(&Service) -> bool,
-) -> Vec<String> {
-    let earlier = || {
-        state
-            .all::<Service>()
-            .filter(|it| is_earlier(it))
-            .map(|it| &it.spec)
-    };
-    addresses(state)
-        .filter_map(|it| it.rival(spec, earlier()))
-        .collect()
-}
-
 /// Those warnings of one address, and one for each given port that no service publishes in host mode.
 #[must_use]
 pub fn address_warnings(state: &State, address: IpAddr, floating: &FloatingAddress) -> Vec<String> {
@@ -213,7 +196,7 @@ pub(super) fn is_public(port: &StandalonePort) -> bool {
     port.address.is_none_or(|it| !it.is_loopback())
 }
 
-pub(in crate::command) fn is_on_host(spec: &ServiceSpec) -> bool {
+pub(super) fn is_on_host(spec: &ServiceSpec) -> bool {
     let container = spec.task.process.container.as_ref();
     !spec.mode.is_job() && container.is_some_and(|it| it.host_access.has_host_network)
 }

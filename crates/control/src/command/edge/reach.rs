@@ -58,23 +58,6 @@ fn all(
     changes.collect()
 }
 
-/// The first warning for a new service that takes the place of a removed one.
-pub(in crate::command) fn succession(
-    state: &State,
-    old: &ServiceSpec,
-    spec: &ServiceSpec,
-) -> Option<String> {
-    let mut addresses = state.all::<Edge>().flat_map(|it| &it.addresses);
-    addresses.find_map(|(address, it)| {
-        change(
-            state,
-            (Some(old), spec),
-            (*address, it),
-            &AddressReport::default(),
-        )
-    })
-}
-
 fn change(
     state: &State,
     (before, spec): (Option<&ServiceSpec>, &ServiceSpec),

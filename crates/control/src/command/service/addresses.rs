@@ -1,32 +1,11 @@
 //! Fixed addresses of a service's only task.
 
-use std::net::IpAddr;
-
 use model::Id;
 use model::spec::{Mode, ServiceSpec, UpdateOrder};
 
-use crate::command::CommandError;
+use crate::command::{BadAddress, CommandError};
 use crate::object::{Network, Service};
 use crate::state::State;
-
-/// The reason why a service cannot have its fixed addresses.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadAddress {
-    #[error(
-        "the label netd.addresses takes IP addresses, separated by commas, and is one of the container"
-    )]
-    Label,
-    #[error(
-        "a fixed address needs a service with one task at a time: one replica, updated stop-first"
-    )]
-    SeveralTasks,
-    #[error(
-        "address {0} is in no stated subnet of the service's networks, or is not one for a task"
-    )]
-    Outside(IpAddr),
-    #[error("address {address} belongs to service {service}")]
-    Taken { address: IpAddr, service: String },
-}
 
 pub(super) fn check(state: &State, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
     let addresses = spec.task.fixed_addresses();

@@ -1,7 +1,7 @@
 //! Published ports that only some clients can use.
 
-use model::Family;
 use model::spec::{PublishSpec, ServiceSpec};
+use model::{Family, Sources};
 
 use crate::command::CommandError;
 use crate::draft::Draft;
@@ -11,6 +11,16 @@ pub(super) fn check(draft: &Draft, spec: &ServiceSpec) -> Result<(), CommandErro
     let subnets = draft.ingress().map(|it| it.subnets.clone());
     let subnets = subnets.unwrap_or_default();
     for port in filtered(spec) {
+        // Two lists of 64 prefixes can have more in common.
+        let wanted = spec.clients(port).iter().count() as u64;
+        if wanted > Sources::MOST as u64 {
+            return Err(CommandError::Limit {
+                owner: "a port",
+                limit: Sources::MOST as u64,
+                what: "prefixes that both its rule and the label netd.ports.from admit",
+                wanted,
+            });
+        }
         let families = || subnets.iter().copied().map(Family::of_subnet);
         if let Some(family) = families().next()
             && !families().any(|family| spec.clients(port).has(family))

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use model::Id;
 use model::spec::{DataFile, FailureAction, Labels, Process, ServiceSpec};
 
-use super::service::is_live;
 use super::{DeployStep, Direction, StackMember, Transition, about, stack_members};
 use crate::command::{CommandError, create_config, create_secret, remove_config, remove_secret};
 use crate::draft::Draft;
 use crate::object::{Config, Revision, Secret, Service, UpdateState};
+use crate::releases::verdict::is_live;
 use crate::state::State;
 
 /// The label of a later version of a secret or config, with the name of the first one.
@@ -168,13 +168,12 @@ impl Transition<'_> {
         }
     }
 
-    /// Removes the unused objects that are pruned, that only the `replaced` services have used, or that are old
-    /// versions when the deploy finishes.
-    pub(super) fn sweep_data<T: Data>(&mut self, step: &DeployStep, replaced: &[ServiceSpec]) {
+    /// Removes the unused objects that are pruned, or that are old versions when the deploy finishes.
+    pub(super) fn sweep_data<T: Data>(&mut self, step: &DeployStep) {
         if !step.prune && !step.finish {
             return;
         }
-        let (replaced, needed) = (used_by::<T>(replaced), needed::<T>(&self.draft, self.name));
+        let needed = needed::<T>(&self.draft, self.name);
         let unused: Vec<&T> = unused(self.wanted);
         for object in stack_members::<T>(&self.draft, self.name) {
             let is_version = |it: &T| it.plain_name() == object.plain_name();
@@ -184,7 +183,7 @@ impl Transition<'_> {
                 .any(|it| is_version(it) && it.has_content_of(&object));
             let is_pruned = step.prune && !is_listed;
             let is_old = is_listed && (step.finish || self.direction == Direction::Rollback);
-            let is_surplus = is_pruned || is_old && !is_current || replaced.contains(&object.id());
+            let is_surplus = is_pruned || is_old && !is_current;
             if !is_surplus || needed.contains(&object.id()) {
                 continue;
             }

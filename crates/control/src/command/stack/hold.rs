@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use model::Id;
 
-use super::{StackRefusal, stack_members};
-use crate::command::CommandError;
+use super::stack_members;
+use crate::command::{CommandError, StackRefusal};
 use crate::draft::Draft;
 use crate::object::{Service, StackHistory, StackHold};
 
@@ -46,7 +46,7 @@ pub fn hold_stack(
             StackHistory::clone(&known)
         }
         // That of a removed stack, which the leader has yet to remove.
-        Some(known) => known.emptied(),
+        Some(known) => crate::releases::forget(draft, &known),
         None => StackHistory::new(draft.new_id(), name),
     };
     history.hold = Some(StackHold {

@@ -5,13 +5,16 @@ use std::collections::BTreeSet;
 use model::Id;
 use model::spec::{NetworkSpec, ServiceSpec, policy};
 
-use super::{DeployStep, Direction, StackRefusal, Transition, about, stack_members};
+use super::{DeployStep, Direction, Transition, about, stack_members};
+use crate::change::copy_label;
 use crate::command::access::added;
 use crate::command::disruptions::unguarded_members;
 use crate::command::{
-    CommandError, create_network, encrypt_network, network_warnings, path_warnings, remove_network,
+    Code, CommandError, StackRefusal, Verb, create_network, encrypt_network, network_warnings,
+    path_warnings, remove_network,
 };
 use crate::object::{Network, Service, Task};
+use crate::restrictions::take_lifted_list;
 use crate::state::State;
 
 impl Transition<'_> {
@@ -24,16 +27,53 @@ impl Transition<'_> {
         if !self.owns(wanted) {
             return Ok(self.draft.find::<Network>(name)?.id);
         }
-        for warning in network_warnings(&self.draft, &wanted.spec, &self.wanted.services) {
+        let mut spec = wanted.spec.clone();
+        let is_lifted = take_lifted_list(&mut spec);
+        for warning in network_warnings(&self.draft, &spec, &self.wanted.services) {
             self.warn(warning);
         }
         let outcome = if let Some(now) = self.own::<Network>(name)? {
-            self.update_network(&now, &wanted.spec).map(|()| now.id)
+            let kept = self.keep_list(&now.spec, &mut spec, is_lifted);
+            kept.and_then(|()| self.update_network(&now, &spec))
+                .map(|()| now.id)
         } else {
             self.is_revised = true;
-            create_network(&mut self.draft, wanted.spec.clone())
+            create_network(&mut self.draft, spec)
         };
         outcome.map_err(about(wanted))
+    }
+
+    /// A deploy has to name the end of a network's list, and a rollback keeps the present one.
+    fn keep_list(
+        &mut self,
+        now: &NetworkSpec,
+        wanted: &mut NetworkSpec,
+        is_lifted: bool,
+    ) -> Result<(), CommandError> {
+        let [present, next] =
+            [now, &*wanted].map(|spec| policy::Policy::of_network(spec).unwrap_or_default());
+        let (name, label) = (&now.name, policy::FROM);
+        if present.is_none() || present == next {
+            return Ok(());
+        }
+        if self.direction == Direction::Rollback {
+            copy_label(&mut wanted.labels, &now.labels, label);
+            copy_label(&mut wanted.driver_options, &now.driver_options, label);
+            copy_label(&mut wanted.driver_options, &now.driver_options, policy::ICC);
+            let text = format!(
+                "network {name} keeps its {label}, since a rollback changes no restriction"
+            );
+            self.warn(Code::KeptRestriction.with(text).to_string());
+        } else if next.is_none() && !is_lifted {
+            let text = format!(
+                "it would lose the restriction {label}: state that option, or lift it by {label}={}",
+                policy::ANY
+            );
+            return Err(CommandError::NotAdmitted(vec![
+                Code::DroppedRestriction.with(text),
+            ]));
+        }
+        Ok(())
     }
 
     /// Brings about the stack's networks that none of its services use: containers and other stacks may.
@@ -48,7 +88,11 @@ impl Transition<'_> {
     }
 
     /// Gives the members of a network whose list has changed their own lists now: either half alone admits other clients than the files do.
-    pub(super) fn provide_member_lists(&mut self, before: &State) -> Result<(), CommandError> {
+    pub(super) fn provide_member_lists(
+        &mut self,
+        before: &State,
+        step: &DeployStep,
+    ) -> Result<(), CommandError> {
         let list =
             |state: &State, id| policy::Policy::of_network(&state.get::<Network>(id)?.spec).ok()?;
         for now in stack_members::<Service>(&self.draft, self.name) {
@@ -69,18 +113,16 @@ impl Transition<'_> {
                     && networks.any(|it| list(before, it.network) != list(&self.draft, it.network))
             };
             if is_due(&now.spec) {
-                let spec = with_lists_of(wanted, &now.spec);
-                self.warn_of_restrictions(&[&spec]);
-                self.put(Some(&now), spec)?;
-            } else if let Some(previous) = now
-                .previous
-                .as_ref()
-                .filter(|it| is_due(it) && it.task != now.spec.task)
-            {
-                // A rollback of its release leaves the network as it is.
-                let previous = Some(Box::new(with_lists_of(wanted, previous)));
-                self.draft
-                    .change(now.id, |it: &mut Service| it.previous = previous);
+                let (spec, files) = (with_lists_of(wanted, &now.spec), &self.wanted.services[..]);
+                self.admit(
+                    now.spec.name.as_str(),
+                    Verb::Deploy {
+                        spec,
+                        files,
+                        reruns: false,
+                    },
+                    step,
+                )?;
             }
         }
         Ok(())
@@ -160,22 +202,16 @@ impl Transition<'_> {
         Ok(())
     }
 
-    /// Removes the networks that are pruned, or that only the `replaced` services have used. Until the deploy finishes,
-    /// stopping tasks keep them.
-    pub(super) fn sweep_networks(&mut self, step: &DeployStep, replaced: &[ServiceSpec]) {
-        let replaced = used_by(replaced);
-        let present = stack_members::<Service>(&self.draft, self.name);
-        let present = present.iter().flat_map(|it| &it.spec.task.networks);
-        let present: BTreeSet<_> = present.map(|it| it.network).collect();
+    /// Removes the networks that are pruned. Until the deploy finishes, stopping tasks keep them.
+    pub(super) fn sweep_networks(&mut self, step: &DeployStep) {
         for network in stack_members::<Network>(&self.draft, self.name) {
             let (id, mut wanted) = (network.id, self.wanted.networks.iter());
             let is_pruned = step.prune && wanted.all(|it| it.spec.name != network.spec.name);
-            let is_left_over = replaced.contains(&id) && !present.contains(&id);
-            if !is_pruned && !is_left_over || !step.finish && has_tasks(&self.draft, id) {
+            if !is_pruned || !step.finish && has_tasks(&self.draft, id) {
                 continue;
             }
             match remove_network(&mut self.draft, id) {
-                Ok(()) => self.is_revised |= is_pruned,
+                Ok(()) => self.is_revised = true,
                 Err(error) if step.finish => {
                     self.warn(format!("network {} stays: {error}", network.spec.name));
                 }
@@ -189,7 +225,15 @@ impl Transition<'_> {
 fn with_lists_of(wanted: &ServiceSpec, spec: &ServiceSpec) -> ServiceSpec {
     let destinations = (spec.any_label(policy::MODE) == Some("audit")).then_some(policy::TO);
     let mut spec = spec.clone();
-    for name in [policy::FROM, policy::MODE].into_iter().chain(destinations) {
+    // The files may say only there who may use its ports.
+    let ports = wanted
+        .has_default_clients()
+        .then_some(ServiceSpec::PORTS_FROM);
+    for name in [policy::FROM, policy::MODE]
+        .into_iter()
+        .chain(destinations)
+        .chain(ports)
+    {
         spec.labels.remove(name);
         spec.labels.extend(
             wanted

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::spec::{Constraint, Mode, Mount, ServiceSpec, Source};
+use model::spec::{Mode, Mount, ServiceSpec, Source};
 
 use super::Transition;
 use crate::command::volume::is_cache;
-use crate::object::{Service, StackHistory, Task};
+use crate::object::{Service, Task};
 use crate::volumes::claim::mounts;
 use crate::volumes::unnamed;
 
@@ -18,10 +18,7 @@ enum Place<'a> {
         name: &'a str,
         subpath: Option<&'a str>,
     },
-    Directory {
-        path: &'a str,
-        node: Option<&'a Constraint>,
-    },
+    Directory(&'a str),
     Unnamed,
     Memory,
 }
@@ -35,37 +32,20 @@ impl Transition<'_> {
                 let now = self.draft.named::<Service>(earlier.name.as_str())?;
                 let (had, has) = (places(now, earlier), places(now, &now.spec));
                 let (target, _) = has.iter().find(|(target, place)| {
-                    had.get(*target)
-                        .is_some_and(|it| !self.has_same_files(it, place))
-                        && self.is_written(now, target)
+                    had.get(*target).is_some_and(|it| it != *place) && self.is_written(now, target)
                 })?;
                 Some((earlier.name.to_string(), (*target).to_owned()))
             })
-    }
-
-    /// A deploy without `--force-data` has taken another path only for the same files, or for the code in another checkout.
-    fn has_same_files(&self, one: &Place<'_>, other: &Place<'_>) -> bool {
-        let (
-            Place::Directory { path, node },
-            Place::Directory {
-                path: next,
-                node: next_node,
-            },
-        ) = (one, other)
-        else {
-            return one == other;
-        };
-        let history = self.draft.named::<StackHistory>(self.name);
-        let is_checkout = path.rsplit('/').next() == next.rsplit('/').next()
-            && history.is_none_or(|it| !it.was_forced);
-        (path == next || is_checkout) && (node == next_node || self.draft.tables.nodes.len() == 1)
     }
 
     /// Whether tasks may have written data to the files that a service has at a path.
     fn is_written(&self, service: &Service, target: &str) -> bool {
         let mount = mounts(&service.spec.task).find(|it| it.target == target);
         let is_data = |it: &Mount| {
-            let is_directory = service.spec.tie().is_some() && it.creates_source;
+            let is_directory = service
+                .holding_ties()
+                .iter()
+                .any(|tie| tie.target == it.target && tie.has_files);
             !it.is_read_only && !is_cache(it) && (it.volume_name().is_some() || is_directory)
         };
         let has_it = |task: &&Arc<Task>| mounts(&task.spec).find(|it| it.target == target) == mount;
@@ -86,10 +66,7 @@ fn places<'a>(service: &'a Service, spec: &'a ServiceSpec) -> BTreeMap<&'a str, 
             subpath: mount.subpath.as_deref(),
         },
         Source::Volume { name: None, .. } => Place::Unnamed,
-        Source::Bind { path, .. } => Place::Directory {
-            path,
-            node: spec.pin(),
-        },
+        Source::Bind { path, .. } => Place::Directory(path),
         Source::Memory { .. } => Place::Memory,
     };
     let unnamed =

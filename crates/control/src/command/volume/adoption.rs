@@ -55,7 +55,7 @@ pub fn report_volume_names(draft: &mut Draft, node: Id, names: BTreeSet<String>)
 ///
 /// # Errors
 /// When copies have data, and the service's constraints do not leave exactly one of them.
-pub fn adopt_volumes(
+pub(in crate::command) fn adopt_volumes(
     draft: &mut Draft,
     service: Id,
     copies: &BTreeMap<String, Vec<FoundCopy>>,

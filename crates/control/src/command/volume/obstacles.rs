@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use model::spec::{Availability, MAX_REPLICAS, ServiceSpec};
 
-use super::VolumeRefusal;
 use super::writers::has_tasks;
-use crate::command::CommandError;
 use crate::object::{Node, Service, Slot, Task, TaskState, Volume};
 use crate::scheduler::{Room, meets};
 use crate::state::State;
 use crate::volumes::claim::{self, Claim, DataMount, data_mounts};
+use crate::volumes::ties;
 
 /// The reasons for which tasks by this spec would wait until a person acts, or stay where its constraints exclude.
 #[must_use]
@@ -23,7 +22,13 @@ pub fn obstacles(state: &State, spec: &ServiceSpec) -> Vec<String> {
         let runs = before.is_some_and(|it| state.tasks_of(it.id).any(|it| it.is_wanted()));
         return Vec::from_iter(runs.then(|| of_nodes(state, spec)).flatten());
     }
-    let service = state.service_with(spec);
+    let mut service = state.service_with(spec);
+    if let Some(obstacle) = of_ties(state, &service) {
+        return vec![obstacle];
+    }
+    let pins = Vec::from_iter(ties::holding(&service.ties, spec).map(|(_, tie)| tie.constraint()));
+    service.spec.task.placement.constraints.extend(pins);
+    let spec = &service.spec;
     let claims = |slot| claim::of(&service, &spec.task, Slot::Number(slot));
     let mut slots = (1..=slots).map(claims).take_while(|it| !it.is_empty());
     let of_constraints = of_nodes(state, spec)
@@ -150,28 +155,34 @@ fn of_places(state: &State, spec: &ServiceSpec, claims: &[Claim]) -> Option<Stri
         })
 }
 
-/// Refuses an update from `state` to `after`, if a service with an owned volume would then wait until a person acts.
-///
-/// # Errors
-/// With the reasons.
-pub fn check_obstacles(
+/// The obstacles that an update from `state` to `after` adds, for a service with an owned volume or a tied directory.
+pub(in crate::command) fn new_obstacles(
     state: &State,
     after: &State,
     spec: &ServiceSpec,
-) -> Result<(), CommandError> {
-    let before = state.named::<Service>(spec.name.as_str());
-    let Some(before) = before.filter(|it| {
-        claim::first(it)
+) -> Vec<String> {
+    let has_data = |service: &Service| {
+        let claims = claim::first(service);
+        claims
             .iter()
-            .any(|it| state.volume_owner(&it.name).is_some())
-    }) else {
-        return Ok(());
+            .any(|claim| state.volume_owner(&claim.name).is_some())
+            || !service.holding_ties().is_empty()
+    };
+    let before = state.named::<Service>(spec.name.as_str());
+    let Some(before) = before.filter(|before| has_tasks(&before.spec) && has_data(before)) else {
+        return Vec::new();
     };
     let (known, mut new) = (obstacles(state, &before.spec), obstacles(after, spec));
-    new.retain(|it| !known.contains(it) && has_tasks(&before.spec));
-    if new.is_empty() {
-        Ok(())
-    } else {
-        Err(VolumeRefusal::Obstacles(new).into())
-    }
+    new.retain(|obstacle| !known.contains(obstacle));
+    new
+}
+
+/// A directory on a node that has left the cluster.
+fn of_ties(state: &State, service: &Service) -> Option<String> {
+    let mut ties = service.holding_ties().into_iter();
+    let tie = ties.find(|tie| state.all::<Node>().all(|node| !tie.is_on(node)))?;
+    Some(format!(
+        "service {} has its directory {} on {}, which is not in the cluster: to go on with the files of another node, use --force-data",
+        service.spec.name, tie.source, tie.node
+    ))
 }

@@ -1,44 +1,52 @@
-//! Warnings for a spec whose tasks would not get the files that the service has now.
+//! Notes for a spec whose tasks would not get the files that the service has now.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use model::spec::{Constraint, Mode, Mount, Operator, ServiceSpec, Source, UpdateOrder};
 
-use super::writers::{MANY_WRITERS, data_paths, has_tasks, is_cache, is_twin, rivals, shared_data};
+use super::writers::{MANY_WRITERS, data_paths, has_tasks, is_cache, rivals};
+use crate::command::finding::{Code, Finding};
 use crate::object::{Node, Service, Slot, Volume};
 use crate::scheduler::meets;
 use crate::state::State;
 use crate::template;
 use crate::volumes::claim::{self, Claim, ScopeLabel, data_mounts, is_shared_device, mounts};
-use crate::volumes::directories::has_one_writer;
+use crate::volumes::ties::has_one_writer;
 use crate::volumes::unnamed::{self, Gathered, passes_on};
 
-/// Warnings for a service that gets this spec. It is meant to share volumes with the services that come `together` with it.
-#[must_use]
-pub fn volume_warnings(state: &State, spec: &ServiceSpec, together: &[ServiceSpec]) -> Vec<String> {
+/// Notes for a service that gets this spec. It is meant to share volumes with the services that come `together` with it.
+pub(in crate::command) fn volume_notes(
+    state: &State,
+    spec: &ServiceSpec,
+    together: &[ServiceSpec],
+) -> Vec<Finding> {
     let before = state
         .named::<Service>(spec.name.as_str())
         .map(AsRef::as_ref);
     let has_places = |it: &Service| !places(it).is_empty() || !it.unnamed_volumes.is_empty();
-    let mut warnings = Vec::from_iter(unnamed::return_warning(state, spec));
     if mounts(&spec.task).next().is_none() && !before.is_some_and(has_places) {
-        return warnings;
+        return Vec::new();
     }
     let service = state.service_with(spec);
-    warnings.extend(of_scale(state, before, &service));
+    let mut changed = Vec::new();
     if let Some(before) = before {
-        warnings.extend(of_places(state, before, &service));
-        warnings.extend(of_slots(state, before, &service));
-        warnings.extend(of_order(state, before, &service));
-        warnings.extend(of_unowned(state, before, &service));
+        changed.extend(of_places(state, before, &service));
+        changed.extend(of_slots(state, before, &service));
+        changed.extend(of_order(state, before, &service));
+        changed.extend(of_unowned(state, before, &service));
     }
-    warnings.extend(of_writers(state, spec, together));
-    warnings.extend(of_readers(state, before, &service, together));
-    warnings.extend(of_owners(state, &service));
-    warnings.extend(of_templates(before, &service));
-    warnings.extend(of_devices(state, &service));
-    warnings
+    changed.extend(of_owners(state, &service));
+    changed.extend(of_templates(before, &service));
+    changed.extend(of_devices(state, &service));
+    let mut shared = of_scale(state, before, &service);
+    shared.extend(of_writers(state, spec, together));
+    shared.extend(of_readers(state, before, &service, together));
+    [
+        Code::SharedVolume.each(shared),
+        Code::FilesChanged.each(changed),
+    ]
+    .concat()
 }
 
 /// Files that outlast the tasks which have them at a path.
@@ -164,17 +172,6 @@ fn of_unowned(state: &State, before: &Service, service: &Service) -> Option<Stri
     if before.spec.task.placement.constraints == *constraints {
         return None;
     }
-    if let Some((tie, path)) = before
-        .spec
-        .tie()
-        .filter(|_| spec.tie().is_none())
-        .zip(data_paths(spec).next())
-    {
-        return Some(format!(
-            "tasks of {} may leave {}, and the files of {path} stay there",
-            spec.name, tie.value
-        ));
-    }
     let mut volumes = data_mounts(&spec.task).filter(|it| {
         let is_unowned = if it.is_claimed(service) {
             !it.writes && state.volume_owner(it.name).is_none()
@@ -271,27 +268,14 @@ fn of_writers(state: &State, spec: &ServiceSpec, together: &[ServiceSpec]) -> Ve
     let is_other = |it: &Service| {
         it.spec.name != *name && together.iter().all(|spec| spec.name != it.spec.name)
     };
-    let of_volumes = rivals(state, spec).filter(|(it, _)| is_other(it)).map(|(other, volume)| {
+    let rivals = rivals(state, spec).filter(|rival| is_other(rival.service));
+    let texts = rivals.map(|rival| {
         format!(
-            "services {name} and {} both write {volume}: remove one of them, or label the volume {label}={many} if that is meant",
-            other.spec.name
+            "services {name} and {} both write volume {}: remove one of them, or label the volume {label}={many} if that is meant",
+            rival.service.spec.name, rival.volume
         )
     });
-    // Different programs share a directory of the host on purpose.
-    let others = data_paths(spec)
-        .next()
-        .map(|_| state.all::<Service>())
-        .into_iter()
-        .flatten();
-    let twins = others.filter(|it| is_other(it) && has_tasks(&it.spec) && is_twin(spec, &it.spec));
-    let of_paths = twins.filter_map(|other| {
-        let path = shared_data(state, spec, other)?;
-        Some(format!(
-            "services {name} and {} run the same program, and both write {path}",
-            other.spec.name
-        ))
-    });
-    of_volumes.chain(of_paths).collect()
+    texts.collect()
 }
 
 /// The services with several tasks that use a volume which this one is new to own. [`of_scale`] warns of those that come later.
@@ -375,13 +359,7 @@ fn of_scale(state: &State, before: Option<&Service>, service: &Service) -> Vec<S
         Some(owner) => format!("{name} goes on with the copy of volume {volume} on {}; other copies stay", state.node_name(owner)),
         None => format!("{name} goes on with the copy of volume {volume} on the node of its last task; other copies stay"),
     });
-    let tasks = |it: &Service| it.spec.mode.tasks_at_a_time(0);
-    let grows =
-        before.is_some_and(|it| tasks(it) <= 1 && it.spec.tie().is_some()) && tasks(service) > 1;
-    let shared = data_paths(&service.spec).next().filter(|_| grows);
-    let shared =
-        shared.map(|path| format!("several tasks of {name} write {path}, which was for one"));
-    spread.chain(gathered).chain(shared).collect()
+    spread.chain(gathered).collect()
 }
 
 /// The files that pass from the present tasks to the next, and the order of the two.

@@ -5,11 +5,12 @@ use std::path::Path;
 
 use model::spec::{Labels, MAX_REPLICAS, Mount, ServiceSpec, Source};
 
-use crate::object::{Node, Service, Slot};
+use crate::object::{Node, Service, Slot, Volume};
+use crate::releases::verdict::{is_live, last_run};
 use crate::scheduler::meets;
 use crate::state::State;
 use crate::volumes::claim::{
-    ScopeLabel, data_mounts, device_of, is_shared_device, mounts, written_paths,
+    self, ScopeLabel, data_mounts, device_of, is_shared_device, mounts, written_paths,
 };
 use crate::volumes::unnamed;
 
@@ -64,57 +65,83 @@ pub(in crate::command) fn has_tasks(spec: &ServiceSpec) -> bool {
     spec.mode.is_global() || spec.mode.tasks_at_a_time(0) > 0
 }
 
-pub(in crate::command) fn is_twin(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    one.task.process.is_twin_of(&other.task.process)
+/// Whether a service has tasks that write, or is going to. A job without a schedule runs only once.
+fn is_writing(state: &State, service: &Service) -> bool {
+    let is_done = || !last_run(state, service).iter().any(|task| is_live(task));
+    has_tasks(&service.spec) && !(service.spec.mode.is_job() && service.runs.is_none() && is_done())
 }
 
-/// The other services that write a volume which this spec is new to write, each with that volume.
+/// Another service that writes a volume.
+#[derive(Debug)]
+pub(in crate::command) struct Rival<'a> {
+    pub(in crate::command) service: &'a Service,
+    pub(in crate::command) volume: String,
+    /// Whether the volume has an owner, or gets one with the first task of that service.
+    pub(in crate::command) is_owned: bool,
+}
+
+/// The other services that write a volume which this spec is new to write.
 pub(in crate::command) fn rivals<'a>(
     state: &'a State,
     spec: &'a ServiceSpec,
-) -> impl Iterator<Item = (&'a Service, String)> {
-    let before = state
-        .named::<Service>(spec.name.as_str())
-        .map(AsRef::as_ref);
-    let (had, gets) = (
-        before.map(written).unwrap_or_default(),
-        written(&state.service_with(spec)),
-    );
+) -> impl Iterator<Item = Rival<'a>> {
     // The label of a cache does not make another volume of an owned one.
-    let caches = |spec: &ServiceSpec| {
-        let all = mounts(&spec.task).filter(|it| is_cache(it) && !it.is_read_only);
-        let names = all.filter_map(|it| match &it.source {
-            Source::Volume { name, .. } => {
-                name.clone().filter(|it| state.volume_owner(it).is_some())
-            }
-            Source::Bind { .. } | Source::Memory { .. } => None,
-        });
-        names.collect::<BTreeSet<_>>()
+    let all_written = |service: &Service| {
+        let caches =
+            mounts(&service.spec.task).filter(|mount| is_cache(mount) && !mount.is_read_only);
+        let owned = caches
+            .filter_map(Mount::volume_name)
+            .filter(|name| state.volume_owner(name).is_some());
+        let owned = owned.filter(|_| !has_many_writers(&service.spec.labels));
+        let mut all = written(service);
+        all.extend(owned.map(str::to_owned));
+        all.retain(|_| has_tasks(&service.spec));
+        all
     };
-    let gets = &gets | &(&caches(spec) - &before.map(|it| caches(&it.spec)).unwrap_or_default());
-    let (new, is_resumed) = (
-        &gets - &had,
-        before.is_some_and(|it| !has_tasks(&it.spec)) && has_tasks(spec),
-    );
-    let may_have_any = !new.is_empty() || is_resumed && !gets.is_empty();
-    let others = may_have_any.then(|| state.all::<Service>());
-    others
+    let before = state.named::<Service>(spec.name.as_str());
+    let new = &all_written(&state.service_with(spec))
+        - &before.map(|before| all_written(before)).unwrap_or_default();
+    let others = (!new.is_empty())
+        .then(|| state.all::<Service>())
         .into_iter()
-        .flatten()
-        .filter(|it| it.spec.name != spec.name)
-        .filter_map(move |other| {
-            let doubtful = if is_resumed && has_tasks(&other.spec) && is_twin(spec, &other.spec) {
-                &gets
-            } else {
-                &new
-            };
-            let volume = written(other)
-                .intersection(doubtful)
-                .min_by_key(|it| it.starts_with(ON_DEVICE))?
-                .clone();
-            let is_apart = volume.starts_with(ON_DEVICE) && !may_meet(state, spec, &other.spec);
-            (!is_apart).then(|| (&**other, format!("volume {volume}")))
+        .flatten();
+    let others =
+        others.filter(move |other| other.spec.name != spec.name && is_writing(state, other));
+    others.filter_map(move |other| {
+        let is_owned = |volume: &str| match state.named::<Volume>(volume) {
+            Some(record) => record.owner.is_some(),
+            None => claim::of_all_slots(other)
+                .iter()
+                .any(|claim| claim.name == volume && !claim.is_device),
+        };
+        let common = &written(other) & &new;
+        let volume = common
+            .into_iter()
+            .min_by_key(|volume| (!is_owned(volume), volume.starts_with(ON_DEVICE)))?;
+        let is_apart = volume.starts_with(ON_DEVICE) && !may_meet(state, spec, &other.spec);
+        (!is_apart).then(|| Rival {
+            service: other,
+            is_owned: is_owned(&volume),
+            volume,
         })
+    })
+}
+
+/// The volume or directory that a spec is new to write beside another service.
+pub(in crate::command) fn common_data(
+    state: &State,
+    spec: &ServiceSpec,
+    other: &Service,
+) -> Option<String> {
+    let rival = rivals(state, spec).find(|rival| rival.service.id == other.id);
+    let is_shared = [spec, &other.spec]
+        .iter()
+        .any(|spec| has_many_writers(&spec.labels));
+    let directory =
+        || common_directory(state, spec, other).filter(|_| !is_shared && is_writing(state, other));
+    rival
+        .map(|rival| format!("volume {}", rival.volume))
+        .or_else(directory)
 }
 
 /// Whether a device may be the same one for two services.
@@ -129,20 +156,14 @@ fn may_meet(state: &State, one: &ServiceSpec, other: &ServiceSpec) -> bool {
 }
 
 /// The directories of the nodes in which a service may keep data.
-pub(in crate::command) fn data_paths(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+pub(super) fn data_paths(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     const OF_SYSTEM: [&str; 4] = ["/etc", "/lib", "/usr/share", "/var/log"];
-    // A project's directory may be anywhere.
-    let is_tied = spec.labels.contains_key(ServiceSpec::DATA_DIRS);
     written_paths(&spec.task)
-        .filter(move |path| is_tied || !OF_SYSTEM.iter().any(|it| Path::new(path).starts_with(it)))
+        .filter(|path| !OF_SYSTEM.iter().any(|top| Path::new(path).starts_with(top)))
 }
 
 /// A directory of the nodes that a spec is new to write, and that another service writes.
-pub(in crate::command) fn shared_data(
-    state: &State,
-    spec: &ServiceSpec,
-    other: &Service,
-) -> Option<String> {
+fn common_directory(state: &State, spec: &ServiceSpec, other: &Service) -> Option<String> {
     let before = state.named::<Service>(spec.name.as_str());
     let before = before.filter(|it| has_tasks(&it.spec) || !has_tasks(spec));
     let is_new =

@@ -11,14 +11,15 @@ impl ServiceSpec {
     pub const ADDRESSES: &str = "netd.addresses";
     /// The label of a service whose file was written for Compose: its only task resolves the service's names to itself.
     pub const COMPOSE: &str = "netd.compose";
-    /// The label of a service whose last constraint ties it to the node with its directories.
+    /// The label with which a request states that its last constraint for one node is a tie. Its value has the targets of the
+    /// binds on that node, one on each line. Only format 9 stores the label and the constraint, with the value `node`.
     pub const DATA_DIRS: &str = "netd.data-dirs";
     /// The label with the constraints that a takeover has added, separated by commas.
     pub const ADDED_CONSTRAINTS: &str = "moved-from-swarm.constraints";
     /// The label with [`Self::dependencies`].
     pub const DEPENDS_ON: &str = "netd.depends-on";
 
-    /// The constraint that keeps the service on the node with its directories.
+    /// The constraint that [`Self::DATA_DIRS`] marks.
     #[must_use]
     pub fn tie(&self) -> Option<&Constraint> {
         self.pin()

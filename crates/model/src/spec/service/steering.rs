@@ -7,9 +7,9 @@ use crate::steering::{Handover, Prefer, Rate};
 impl ServiceSpec {
     /// The label of [`Self::prefer`].
     pub const PREFER: &str = "netd.prefer";
-    /// The label with the rate of the published ports that have none of their own.
+    /// The label with the rate of all published ports.
     pub const RATE: &str = "netd.rate";
-    /// The label with the clients of the published ports that have no list of their own.
+    /// The label with the clients of all published ports.
     pub const PORTS_FROM: &str = "netd.ports.from";
 
     /// The backends that get new connections first.
@@ -28,18 +28,23 @@ impl ServiceSpec {
     /// The rate of one of its published ports.
     #[must_use]
     pub fn rate(&self, port: &PublishSpec) -> Option<Rate> {
-        port.rate.or_else(|| self.label(Self::RATE)?.parse().ok())
+        let label = self.label(Self::RATE).and_then(|text| text.parse().ok());
+        match port.rate.zip(label) {
+            Some((own, label)) if port.is_within_labels => Some(own.lower(label)),
+            Some(_) | None => port.rate.or(label),
+        }
     }
 
-    /// The clients of one of its published ports; none for all.
+    /// The clients of one of its published ports; none for all. Two lists without a common client leave only the node itself.
     #[must_use]
     pub fn clients(&self, port: &PublishSpec) -> Sources {
-        let default = self
+        let label = self
             .label(Self::PORTS_FROM)
-            .filter(|_| port.from.is_empty());
-        default
-            .and_then(|it| it.parse().ok())
-            .unwrap_or_else(|| port.from.clone())
+            .filter(|_| port.from.is_empty() || port.is_within_labels);
+        let label: Sources = label.and_then(|text| text.parse().ok()).unwrap_or_default();
+        label
+            .intersection(&port.from)
+            .unwrap_or_else(Sources::loopback)
     }
 
     /// Whether it has the label [`Self::PORTS_FROM`].

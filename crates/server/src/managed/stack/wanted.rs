@@ -5,22 +5,22 @@ use std::fmt::Display;
 
 use api::StackStep;
 use api::cluster::DataSpec;
-use control::command::{self, VERSION_LABEL};
+use control::command::VERSION_LABEL;
 use control::{Config, Draft, Meta, Network, Revision, STACK_LABEL, Secret, State, Stored};
 use model::spec::Labels;
 
 use crate::ThisNode;
 use crate::managed::data::{config_spec, secret_spec};
-use crate::managed::{address, service, spec};
+use crate::managed::{service, spec};
 use crate::refusal::Refusal;
 
-/// The whole stack of a step, and warnings. Its images are not looked up yet.
+/// The whole stack of a step. Its images are not looked up yet.
 pub(super) async fn revision(
     agent: &ThisNode,
     state: &State,
     name: &str,
     step: &StackStep,
-) -> Result<(Revision, Vec<String>), Refusal> {
+) -> Result<Revision, Refusal> {
     check(name, step)?;
     let stack = &step.spec;
     let own = |labels: &mut Labels| drop(labels.insert(STACK_LABEL.to_owned(), name.to_owned()));
@@ -70,9 +70,7 @@ pub(super) async fn revision(
         }
         revision.services.push(spec);
     }
-    let mut warnings = command::inherit(state, name, &mut revision.services);
-    warnings.extend(address::reach_warnings(agent, state, &revision.services));
-    Ok((revision, warnings))
+    Ok(revision)
 }
 
 /// Puts an object into the draft in place of the one with its name.

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-use control::command::{self, CommandError, FoundCopy};
-use control::{Draft, Node, Service, State};
+use control::command::{self, FoundCopy};
+use control::{Node, Service, State};
 use model::Id;
 use model::spec::{Mount, ServiceSpec, Source};
 
@@ -15,27 +15,13 @@ use crate::ThisNode;
 #[derive(Debug, Default)]
 pub(in crate::managed) struct Existing {
     /// Of the volumes without a record, by their names.
-    copies: BTreeMap<String, Vec<FoundCopy>>,
+    pub(in crate::managed) copies: BTreeMap<String, Vec<FoundCopy>>,
     pub(in crate::managed) warnings: Vec<String>,
     /// A sentence for each volume whose options a service changes, which has no effect.
     pub(in crate::managed) other_options: Vec<String>,
 }
 
 impl Existing {
-    /// Gives owners to the new volumes of a service that has changed.
-    pub(in crate::managed) fn apply(
-        &self,
-        draft: &mut Draft,
-        service: Id,
-    ) -> Result<(), CommandError> {
-        command::adopt_volumes(draft, service, &self.copies)
-    }
-
-    /// For commands that refuse none of it.
-    pub(in crate::managed) fn into_warnings(self) -> Vec<String> {
-        [self.warnings, self.other_options].concat()
-    }
-
     /// Adds the copies of new volumes on nodes that have not answered, by their last reports. Those may be outdated.
     fn add_reported(&mut self, state: &State, silent: &[Id], new: BTreeSet<String>) {
         if silent.is_empty() || new.is_empty() {

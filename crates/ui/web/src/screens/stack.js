@@ -22,13 +22,13 @@ export function StackScreen({ view, parts, overview, canOperate }) {
   const rollback = parts.stack?.value?.Rollback;
   const plan = () => ({ command: command("stack", "rollback", name), request: { kind: "stackrollback", name } });
   const effect = [
-    `It returns to its previous release, by ${counted(rollback?.Changes.length ?? 0, "change")}. Volumes keep their data.`,
+    `It returns to release ${rollback?.Release}, by ${counted(rollback?.Changes.length ?? 0, "change")}. Volumes keep their data.`,
     ...(rollback?.Warnings ?? []),
   ];
   /** @param {Values["stack"]} stack */
   const previous = ({ Holder, IsUnfinished, ChangedByOthers, Rollback }) => {
     const notes = [
-      Holder ? `${Holder} is deploying it` : IsUnfinished && "its last deploy has not finished",
+      Holder ? `${Holder} is deploying it` : IsUnfinished && "its last deploy or rollback has not succeeded yet",
       ChangedByOthers.length > 0 && `other clients have changed ${ChangedByOthers.join(", ")}`,
       ...(Rollback?.Failures ?? []),
     ];

@@ -3,73 +3,37 @@
 use model::spec::{ServiceSpec, policy};
 
 use super::{Transition, stack_members};
-use crate::command::access::{Access, changes_access};
+use crate::command::access::changes_access;
 use crate::command::unknown_volumes;
-use crate::command::volume::{data_paths, has_tasks, is_twin};
-use crate::object::{Network, Node, Service, StackHistory};
+use crate::command::volume::has_tasks;
+use crate::object::{Network, Node, SavedRevision, Service, StackHistory};
 use crate::state::State;
 use crate::volumes::claim::{self, data_mounts};
-use crate::volumes::unnamed;
+use crate::volumes::{ties, unnamed};
 
-/// Whether the unfinished deploy or rollback of a stack has changed the ports or the policy of a service.
+/// Whether the running release of a stack has other ports or another policy than the good one before it.
 #[must_use]
 pub fn is_changing_access(state: &State, stack: &str) -> bool {
     let history = state
         .named::<StackHistory>(stack)
-        .filter(|it| it.is_deploying || it.is_rolling_back);
-    history
-        .and_then(|it| it.previous.as_ref())
-        .is_some_and(|earlier| {
-            let list = |it: &Network| policy::Policy::of_network(&it.spec).ok();
-            earlier.networks.iter().any(|old| {
-                state
-                    .get::<Network>(old.id)
-                    .is_some_and(|it| list(it) != policy::Policy::of_network(&old.spec).ok())
-            }) || earlier.services.iter().any(|old| {
-                state
-                    .named::<Service>(old.name.as_str())
-                    .is_none_or(|now| changes_access(old, &now.spec))
-            })
+        .filter(|history| history.is_unfinished());
+    let earlier = history
+        .and_then(|history| state.get::<SavedRevision>(history.rollback_target()?.revision?));
+    earlier.map(|saved| &saved.revision).is_some_and(|earlier| {
+        let list = |network: &Network| policy::Policy::of_network(&network.spec).ok();
+        let mut networks = earlier.networks.iter();
+        networks.any(|old| {
+            state
+                .get::<Network>(old.id)
+                .is_some_and(|now| list(now) != list(old))
+        }) || earlier.services.iter().any(|old| {
+            let now = state.named::<Service>(old.name.as_str());
+            now.is_none_or(|now| changes_access(old, &now.spec))
         })
+    })
 }
 
 impl Transition<'_> {
-    /// The restrictions that these specs lack. A change of a network's list has its own warning.
-    pub(super) fn warn_of_restrictions(&mut self, specs: &[&ServiceSpec]) {
-        let (state, surplus) = (State::clone(&self.draft), self.surplus());
-        let network = |id| {
-            let wanted = self.wanted.networks.iter().find(|it| it.id == id);
-            let present = wanted.map_or(state.get::<Network>(id), |it| {
-                state.named(it.spec.name.as_str())
-            });
-            present.map(|it| &it.spec).or(wanted.map(|it| &it.spec))
-        };
-        let new = specs
-            .iter()
-            .filter(|it| state.named::<Service>(it.name.as_str()).is_none());
-        let mut warnings =
-            Vec::from_iter(new.filter_map(|it| {
-                super::successors::warning(&state, &Access::new(it, network), it)
-            }));
-        for now in stack_members::<Service>(&state, self.name) {
-            let old = Access::of(&state, &now.spec);
-            for spec in specs.iter().filter(|_| old.is_restricted()) {
-                let is_renamed = || {
-                    state.named::<Service>(spec.name.as_str()).is_none()
-                        && is_twin(spec, &now.spec)
-                        && surplus.iter().any(|it| it.id == now.id)
-                };
-                let new = Access::new(spec, network);
-                warnings.extend(if now.spec.name == spec.name || is_renamed() {
-                    old.warnings(&new, true)
-                } else {
-                    old.handover_warnings(&new)
-                });
-            }
-        }
-        warnings.into_iter().for_each(|it| self.warn(it));
-    }
-
     /// The lists of a pruned service that no other one has: its successor may be another program.
     pub(super) fn warn_of_policy(&mut self, pruned: &ServiceSpec) {
         for label in [policy::FROM, policy::TO] {
@@ -88,8 +52,8 @@ impl Transition<'_> {
     /// A node that managers do not reach may still serve clients.
     pub(super) fn warn_of_silent_nodes(&mut self) {
         let history = self.draft.named::<StackHistory>(self.name);
-        let has_changed = history
-            .is_some_and(|it| it.previous.is_some() && (it.is_deploying || it.is_rolling_back));
+        let has_changed =
+            history.is_some_and(|history| history.releases.len() > 1 && history.is_unfinished());
         let silent = self
             .draft
             .all::<Node>()
@@ -107,7 +71,7 @@ impl Transition<'_> {
             match self.draft.named::<Service>(name.as_str()) {
                 Some(now) if has_tasks(&now.spec) && !has_tasks(spec) => {
                     self.warn(format!(
-                        "service {name} stops: it had no replicas before the last deploy"
+                        "service {name} stops: it has no replicas in that release"
                     ));
                 }
                 None if has_tasks(spec) && claim::writes_any(&service) => {
@@ -131,18 +95,22 @@ impl Transition<'_> {
         let named = data_mounts(&pruned.spec.task)
             .filter(|old| old.writes && wanted().all(|it| it.name != old.name));
         let named = Vec::from_iter(named.map(|it| stays(it.name, pruned)));
-        let is_kept = |path: &&str| {
+        let is_kept = |path: &str| {
             self.wanted
                 .services
                 .iter()
-                .flat_map(data_paths)
-                .any(|it| it == *path)
+                .flat_map(ties::binds)
+                .any(|(_, source)| source == path)
         };
-        let paths =
-            data_paths(&pruned.spec).filter(|it| pruned.spec.tie().is_some() && !is_kept(it));
-        let name = &pruned.spec.name;
-        let paths = Vec::from_iter(paths.map(|it| {
-            format!("directory {it} of the removed service {name} stays, and no service has it")
+        let left = pruned
+            .holding_ties()
+            .into_iter()
+            .filter(|tie| tie.has_files && !(tie.is_stated && is_kept(&tie.source)));
+        let paths = Vec::from_iter(left.map(|tie| {
+            format!(
+                "directory {} of the removed service {} stays on {}, and no other service is tied to it",
+                tie.source, pruned.spec.name, tie.node
+            )
         }));
         named
             .into_iter()
@@ -179,7 +147,7 @@ pub(super) fn left_behind(service: &Service) -> impl Iterator<Item = String> {
 
 fn stays(volume: &str, service: &Service) -> String {
     format!(
-        "volume {volume} of the removed service {} stays, and no new service gets its files",
+        "volume {volume} of the removed service {} stays, and no service with another name gets its files",
         service.spec.name
     )
 }

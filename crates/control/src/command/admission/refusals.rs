@@ -1,0 +1,253 @@
+//! The rules that refuse a change: it would lose or fork data, or admit more clients. Each text names the way to allow it.
+
+use std::collections::BTreeSet;
+
+use model::spec::ServiceSpec;
+use model::spec::policy::{ANY, FROM, RESTRICTING};
+
+use super::proposal::{MAX_PORTS, Proposal};
+use super::{Request, Verb, ties};
+use crate::command::finding::{Code, Finding};
+use crate::command::labels::prefixed_restrictions;
+use crate::command::volume::{common_data, new_obstacles, rivals};
+use crate::object::{Service, Slot, stack_of};
+use crate::state::State;
+use crate::volumes::claim::{self, ScopeLabel, data_mounts, is_single, mounts};
+use crate::volumes::ties::{binds, holding};
+use crate::volumes::unnamed;
+
+pub(super) fn before_change(
+    state: &State,
+    proposal: &Proposal,
+    request: &Request<'_>,
+) -> Vec<Finding> {
+    if proposal.is_step_of_move() {
+        return Vec::new();
+    }
+    let found = proposal
+        .findings
+        .iter()
+        .filter(|finding| finding.is_refusal());
+    let mut refusals = Vec::from_iter(found.cloned());
+    refusals.extend(forked_data(state, proposal));
+    refusals.extend(tied_elsewhere(state, proposal));
+    refusals.extend(second_writers(state, proposal, &request.verb));
+    if request.verb.states_spec() {
+        refusals.extend(bind_for_volume(state, proposal).filter(|_| !request.forces_data));
+        refusals.extend(dropped_address(proposal).filter(|_| request.verb.files().is_none()));
+        refusals.extend(dropped_restrictions(proposal));
+        refusals.extend(misspelt_restrictions(proposal));
+        refusals.extend(open_ports(proposal));
+    }
+    refusals
+}
+
+/// Refuses an update after which a task with data would wait until a person acts. A deploy lists such waits in its plan.
+pub(super) fn after_change(before: &State, after: &State, proposal: &Proposal) -> Vec<Finding> {
+    Code::NoNode.each(new_obstacles(before, after, &proposal.spec))
+}
+
+/// Rule 3: further tasks would start on empty copies of a single task's files, or write beside it.
+fn forked_data(state: &State, proposal: &Proposal) -> Option<Finding> {
+    let (spec, present) = (&proposal.spec, proposal.present.as_deref()?);
+    let was_single = is_single(&present.spec) && !present.has_stopped_replicas;
+    let stays_single = !spec.mode.is_global() && spec.mode.tasks_at_a_time(0) <= 1;
+    if !was_single || stays_single || spec.labels.contains_key(ScopeLabel::NAME) {
+        return None;
+    }
+    let (name, scaled, claims) = (&spec.name, state.service_with(spec), claim::first(present));
+    let volumes = data_mounts(&spec.task).filter(|mount| {
+        mount.writes && !mount.is_claimed(&scaled) && ScopeLabel::of(mount.labels).is_none()
+    });
+    let volume = volumes
+        .filter_map(|mount| mount.name_in(&scaled, Slot::Number(1)))
+        .find_map(|volume| {
+            let owner = state
+                .volume_owner(&volume)
+                .filter(|_| claims.iter().any(|claim| claim.name == volume))?;
+            Some(format!("volume {volume} is on {}", state.node_name(owner)))
+        });
+    let is_written =
+        |source: &str| binds(spec).any(|(mount, own)| own == source && !mount.is_read_only);
+    let directory = || {
+        let mut ties = present.holding_ties().into_iter();
+        let tie = ties.find(|tie| tie.has_files && is_written(&tie.source))?;
+        Some(format!("directory {} is on {}", tie.source, tie.node))
+    };
+    let data = volume.or_else(directory)?;
+    Some(Code::ForkedData.with(format!(
+        "service {name} cannot have several tasks: its {data}, and further tasks would start on empty copies, or write beside it. \
+         If that is meant, set the service's label netd.scope=node"
+    )))
+}
+
+/// Rule 3: new constraints would take a service away from its directory.
+fn tied_elsewhere(state: &State, proposal: &Proposal) -> Option<Finding> {
+    let spec = &proposal.spec;
+    let present = proposal
+        .present
+        .as_ref()
+        .map(|present| &present.spec.task.placement);
+    if present.is_some_and(|present| present.constraints == spec.task.placement.constraints) {
+        return None;
+    }
+    let (_, tie) =
+        holding(&proposal.ties, spec).find(|(_, tie)| ties::is_excluded(state, tie, spec))?;
+    Some(Code::TiedElsewhere.with(format!(
+        "service {} has its directory {} on {}, which its constraints exclude: copy the files to the new node, and use netctl's --force-data",
+        spec.name, tie.source, tie.node
+    )))
+}
+
+/// Rule 3: the files of a volume do not appear in a directory. Docker's client reads `./data` as a directory even where netctl
+/// has made it a volume.
+fn bind_for_volume(state: &State, proposal: &Proposal) -> Option<Finding> {
+    let (spec, present) = (&proposal.spec, proposal.present.as_deref()?);
+    let named = mounts(&present.spec.task).filter(|mount| !mount.is_read_only);
+    let named =
+        named.filter_map(|mount| Some((mount.target.as_str(), mount.volume_name()?.to_owned())));
+    let unnamed =
+        unnamed::passed(present, &present.spec.task).map(|(path, volume)| (path.as_str(), volume));
+    named.chain(unnamed).find_map(|(target, volume)| {
+        let (_, source) = binds(spec).find(|(mount, _)| mount.target == target)?;
+        let is_mounted = mounts(&spec.task).any(|mount| mount.volume_name() == Some(&volume));
+        (state.volume_owner(&volume).is_some() && !is_mounted).then(|| {
+            Code::OtherFiles.with(format!(
+                "service {} has its data in volume {volume}, not in {source}: mount the volume, or copy the files and use netctl's --force-data",
+                spec.name
+            ))
+        })
+    })
+}
+
+/// Rule 4: a volume is written within one stack, and there only by services that are meant to run together.
+fn second_writers(state: &State, proposal: &Proposal, verb: &Verb<'_>) -> Vec<Finding> {
+    let (spec, name) = (&proposal.spec, &proposal.spec.name);
+    let stack = stack_of(&spec.labels);
+    let is_member = |other: &Service| stack.is_some() && stack_of(&other.spec.labels) == stack;
+    let outsiders = rivals(state, spec).filter(|rival| rival.is_owned && !is_member(rival.service));
+    let mut refusals = Code::SecondWriter.each(outsiders.map(|rival| {
+        format!(
+            "service {name} would write volume {} beside {}, which is not in the same stack: mount it read-only, or set the label netd.writers=many",
+            rival.volume, rival.service.spec.name
+        )
+    }));
+    let is_new_of_docker = proposal.is_of_docker() && matches!(verb, Verb::Create(_));
+    if mounts(&spec.task).next().is_none() || verb.files().is_none() && !is_new_of_docker {
+        return refusals;
+    }
+    for other in state
+        .all::<Service>()
+        .filter(|other| is_member(other) && other.spec.name != *name)
+    {
+        let old = &other.spec.name;
+        let data = || common_data(state, spec, other);
+        refusals.extend(match verb.files() {
+            Some(files) if files.iter().all(|listed| listed.name != *old) => data().map(|data| {
+                Code::DroppedWriter.with(format!(
+                    "service {old} is not in the files, and would write {data} beside {name}: use --prune to stop it first, or keep it in the files"
+                ))
+            }),
+            None if spec.task.process.is_same_as(&other.spec.task.process) => data().map(|data| {
+                Code::TwinWriter.with(format!(
+                    "service {name} would write {data} beside {old}, and runs the same program: use --prune, or set the label netd.writers=many"
+                ))
+            }),
+            Some(_) | None => None,
+        });
+    }
+    refusals
+}
+
+/// `docker stack deploy` reads the same file without its addresses. `docker service update` keeps the label that has them.
+fn dropped_address(proposal: &Proposal) -> Option<Finding> {
+    let (spec, present) = (&proposal.spec, &proposal.present.as_ref()?.spec);
+    let addresses = present.task.process.labels.get(ServiceSpec::ADDRESSES)?;
+    let is_dropped = !spec
+        .task
+        .process
+        .labels
+        .contains_key(ServiceSpec::ADDRESSES);
+    (is_dropped && proposal.is_of_docker() && stack_of(&spec.labels).is_some()).then(|| {
+        Code::DroppedAddress.with(format!(
+            "service {} has the fixed address {addresses}, which `docker stack deploy` would not keep: use `netctl stack deploy`",
+            spec.name
+        ))
+    })
+}
+
+/// Rule 5: a restricting label ends only by the value `any`.
+fn dropped_restrictions(proposal: &Proposal) -> Vec<Finding> {
+    let (spec, name) = (&proposal.spec, &proposal.spec.name);
+    let dropped = RESTRICTING.into_iter().filter_map(|label| {
+        let value = proposal.present.as_ref()?.spec.any_label(label)?;
+        (spec.any_label(label).is_none() && !proposal.lifted.contains(&label)).then(|| {
+            format!(
+                "service {name} would lose the restriction {label}={value}: state that label, or lift it by {label}={ANY} or by \
+                 `netctl service update --label-rm {label} {name}`"
+            )
+        })
+    });
+    Code::DroppedRestriction.each(dropped)
+}
+
+fn misspelt_restrictions(proposal: &Proposal) -> Vec<Finding> {
+    let present = proposal.present.as_ref().map(|present| &present.spec);
+    let is_new = |(label, _): &(&str, &str)| {
+        present.is_none_or(|present| present.any_label(label).is_none())
+    };
+    let labels = prefixed_restrictions(&proposal.spec).filter(is_new);
+    Code::MisspeltRestriction.each(
+        labels.map(|(label, meant)| format!("the label {label} restricts nothing: write {meant}")),
+    )
+}
+
+/// Rule 5: a new way to a restricted server has to say who may use it.
+fn open_ports(proposal: &Proposal) -> Option<Finding> {
+    let (spec, present) = (
+        &proposal.spec,
+        proposal.present.as_ref().map(|present| &present.spec),
+    );
+    let (mut open_targets, mut restricted_targets) = (BTreeSet::new(), BTreeSet::new());
+    for (present, port) in present.iter().flat_map(|present| {
+        present
+            .endpoint
+            .ports
+            .iter()
+            .map(move |port| (present, port))
+    }) {
+        let targets = if present.clients(port).is_empty() {
+            &mut open_targets
+        } else {
+            &mut restricted_targets
+        };
+        targets.insert((port.target, port.protocol));
+    }
+    let had_policy = present.is_some_and(|present| present.any_label(FROM).is_some());
+    let has_policy = spec.any_label(FROM).is_some();
+    // The refusal of the dropped label says it better.
+    let loses_list =
+        present.is_some_and(ServiceSpec::has_default_clients) && !spec.has_default_clients();
+    let ports = spec.endpoint.ports.iter().enumerate();
+    let new = ports.filter(|(index, port)| {
+        let target = (port.target, port.protocol);
+        let was_open = open_targets.contains(&target);
+        let is_new_way = has_policy && !(had_policy && was_open)
+            || restricted_targets.contains(&target) && !was_open;
+        is_new_way && !loses_list && proposal.is_silently_open(*index)
+    });
+    let numbers = new
+        .take(MAX_PORTS)
+        .map(|(_, port)| port.published.unwrap_or(port.target).to_string());
+    let numbers = Some(Vec::from_iter(numbers).join(", ")).filter(|numbers| !numbers.is_empty())?;
+    let restriction = if has_policy {
+        format!("{FROM} does not cover published ports")
+    } else {
+        "the rule of another number does not cover it".to_owned()
+    };
+    let label = ServiceSpec::PORTS_FROM;
+    Some(Code::OpenPort.with(format!(
+        "port {numbers} of {} would be open to all, since {restriction}: list its clients in the label {label}, or state {label}={ANY}",
+        spec.name
+    )))
+}

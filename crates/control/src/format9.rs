@@ -1,0 +1,146 @@
+//! The records of format 9, which a cluster also writes until its last node has format 10.
+//!
+//! Decisions use only the present records. This module translates at their edges: a tie was a constraint, the rule of an
+//! unpublished port a note in the history of its stack, and the releases were one previous revision.
+
+use model::spec::{PublishSpec, ServiceSpec};
+
+use crate::draft::Draft;
+use crate::object::{Outcome, SavedRevision, Service, StackHistory, Tie, stack_of};
+use crate::state::State;
+use crate::volumes::ties;
+
+/// Turns the constraints of ties into records, when the format has been raised. Tasks stay as they are.
+pub(crate) fn migrate_ties(draft: &mut Draft) {
+    let is_tied = |service: &Service| {
+        let mut specs = service
+            .previous
+            .as_deref()
+            .into_iter()
+            .chain([&service.spec]);
+        specs.any(|spec| spec.tie().is_some())
+    };
+    let tied = draft.all::<Service>().filter(|service| is_tied(service));
+    for mut service in Vec::from_iter(tied.map(|service| Service::clone(service))) {
+        service.ties = ties::by_host_name(draft, service.all_ties().into_owned());
+        service.data_dirs.clear();
+        for spec in service
+            .previous
+            .as_deref_mut()
+            .into_iter()
+            .chain([&mut service.spec])
+        {
+            ties::take_stated(draft, spec);
+        }
+        draft.put(service);
+    }
+}
+
+/// Puts the ties of a service into its spec.
+pub(crate) fn store_ties(spec: &mut ServiceSpec, all: Vec<Tie>) {
+    let Some(constraint) = ties::holding(&all, spec)
+        .next()
+        .map(|(_, tie)| tie.constraint())
+    else {
+        return;
+    };
+    if !spec.is_pinned() {
+        spec.task.placement.constraints.push(constraint);
+    }
+    spec.labels
+        .insert(ServiceSpec::DATA_DIRS.to_owned(), "node".to_owned());
+}
+
+/// Notes the ties of a service that is removed from its stack.
+pub(crate) fn leave_ties(draft: &mut Draft, service: &Service) {
+    let ties = service.holding_ties();
+    if let Some(stack) = stack_of(&service.spec.labels).filter(|_| !ties.is_empty()) {
+        let mut history = draft.history_of(stack);
+        let left = ties
+            .iter()
+            .map(|tie| (tie.source.clone(), tie.constraint()));
+        history.removed_ties.extend(left);
+        draft.put(history);
+    }
+}
+
+/// The ties that the removed services of a stack have left. They have no targets, and their services are not known.
+#[must_use]
+pub fn left_ties_of_format_9(state: &State, stack: &str) -> Vec<Tie> {
+    let history = state.named::<StackHistory>(stack);
+    let left = history.iter().flat_map(|history| &history.removed_ties);
+    let ties = left.map(|(source, pin)| Tie {
+        source: source.clone(),
+        target: String::new(),
+        node: pin.value.clone(),
+        is_stated: true,
+        has_files: true,
+    });
+    ties::by_host_name(state, ties.collect())
+}
+
+/// Drops the notes of directories that a service has again.
+pub(crate) fn forget_left_ties(draft: &mut Draft, spec: &ServiceSpec) {
+    let history = stack_of(&spec.labels).and_then(|stack| draft.named::<StackHistory>(stack));
+    if let Some(history) = history.filter(|history| !history.removed_ties.is_empty()) {
+        draft.change(history.id, |history: &mut StackHistory| {
+            let is_bound = |path: &str| ties::binds(spec).any(|(_, source)| source == path);
+            history.removed_ties.retain(|path, _| !is_bound(path));
+        });
+    }
+}
+
+/// The restricted ports that services of stacks have given up.
+pub(crate) fn port_rules(state: &State) -> impl Iterator<Item = &PublishSpec> {
+    state
+        .all::<StackHistory>()
+        .flat_map(|history| &history.removed_ports)
+}
+
+/// Outside of a stack, format 9 has no place for the rule.
+pub(crate) fn store_port_rule(draft: &mut Draft, spec: &ServiceSpec, port: &PublishSpec) {
+    if let Some(stack) = stack_of(&spec.labels) {
+        let mut history = draft.history_of(stack);
+        history.removed_ports.push(port.clone());
+        draft.put(history);
+    }
+}
+
+pub(crate) fn forget_port_rules(draft: &mut Draft, is_meant: impl Fn(&PublishSpec) -> bool) {
+    let histories = draft.all::<StackHistory>();
+    let histories = histories.filter(|history| history.removed_ports.iter().any(&is_meant));
+    for id in Vec::from_iter(histories.map(|history| history.id)) {
+        draft.change(id, |history: &mut StackHistory| {
+            history.removed_ports.retain(|port| !is_meant(port));
+        });
+    }
+}
+
+/// Reduces the releases of a stack to the revision that a rollback restores. `command::stack` reads that as releases again.
+pub(crate) fn store_releases(draft: &mut Draft, stack: &str) {
+    let Some(history) = draft
+        .named::<StackHistory>(stack)
+        .filter(|_| !draft.has_format_10())
+    else {
+        return;
+    };
+    let mut history = StackHistory::clone(history);
+    history.is_rolling_back = false;
+    let target = history
+        .rollback_target()
+        .and_then(|release| release.revision);
+    let saved = target.and_then(|id| draft.get::<SavedRevision>(id));
+    history.previous = saved.map(|saved| saved.revision.clone());
+    history.is_deploying = history
+        .release(history.running)
+        .is_some_and(|release| !matches!(release.outcome, Outcome::Good | Outcome::Settling));
+    history.running = 0;
+    for revision in history
+        .releases
+        .drain(..)
+        .filter_map(|release| release.revision)
+    {
+        draft.remove::<SavedRevision>(revision);
+    }
+    draft.put(history);
+}

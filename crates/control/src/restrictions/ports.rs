@@ -1,0 +1,217 @@
+//! The rule of a published number and protocol: its clients, and their rate.
+//!
+//! A rule has one place at a time. While a service publishes the number, the rule is part of that port, where nodes read it.
+//! Otherwise it is a [`PortRule`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::spec::{PublishSpec, ServiceSpec};
+use model::steering::Rate;
+use model::{Port, Protocol, PublishMode, Sources};
+
+use crate::draft::Draft;
+use crate::format9;
+use crate::object::{Meta, PortRule, Service};
+use crate::state::State;
+
+/// The restrictions of one port.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Limits {
+    /// Empty for all clients.
+    pub from: Sources,
+    pub rate: Option<Rate>,
+}
+
+/// A published number with its protocol.
+pub type Number = (Port, Protocol);
+
+/// A service knows a port whose number is chosen automatically by its target, as the allocator does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Key {
+    Number(Number),
+    Target(Port, Protocol, PublishMode),
+}
+
+impl Limits {
+    pub(crate) fn of(port: &PublishSpec) -> Self {
+        Self {
+            from: port.from.clone(),
+            rate: port.rate,
+        }
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.from.is_empty() && self.rate.is_none()
+    }
+
+    /// These limits with the changes that a request has `stated`.
+    pub(crate) fn changed_by(&self, stated: &Self) -> Self {
+        let from = match &stated.from {
+            from if from.is_empty() => self.from.clone(),
+            from if *from == Sources::everyone() => Sources::default(),
+            from => from.clone(),
+        };
+        let rate = stated.rate.or(self.rate).filter(|rate| *rate != Rate::NONE);
+        Self { from, rate }
+    }
+}
+
+pub(crate) fn number(port: &PublishSpec) -> Option<Number> {
+    Some((port.published?, port.protocol))
+}
+
+fn key(port: &PublishSpec) -> Key {
+    number(port).map_or(
+        Key::Target(port.target, port.protocol, port.mode),
+        Key::Number,
+    )
+}
+
+fn name((port, protocol): Number) -> String {
+    format!("{port}/{protocol}")
+}
+
+/// The ports of a service, the automatic ones also by their present numbers. Of two with one key, a restricted one counts.
+fn own_ports(service: Option<&Service>) -> BTreeMap<Key, &PublishSpec> {
+    let Some(service) = service else {
+        return BTreeMap::new();
+    };
+    let mut stated = Vec::from_iter(&service.spec.endpoint.ports);
+    stated.sort_by_key(|port| !Limits::of(port).is_open());
+    let mut ports = BTreeMap::from_iter(stated.into_iter().map(|port| (key(port), port)));
+    let automatic = service.endpoint.ports.iter();
+    for allocated in automatic.filter(|allocated| allocated.spec.published.is_none()) {
+        if let Some(port) = ports.get(&key(&allocated.spec)).copied() {
+            let number = Key::Number((allocated.port, port.protocol));
+            ports.entry(number).or_insert(port);
+        }
+    }
+    ports
+}
+
+/// All rules of the cluster, each with the service that publishes its number.
+#[must_use]
+pub fn port_rules(state: &State) -> BTreeMap<Number, (Limits, Option<&Service>)> {
+    let earlier =
+        format9::port_rules(state).filter_map(|port| Some((number(port)?, Limits::of(port))));
+    let idle = state.all::<PortRule>().map(|rule| {
+        let (from, rate) = (rule.from.clone(), rule.rate);
+        ((rule.port, rule.protocol), Limits { from, rate })
+    });
+    let idle = earlier.chain(idle);
+    let mut rules = BTreeMap::from_iter(idle.map(|(number, limits)| (number, (limits, None))));
+    for service in state.all::<Service>() {
+        for port in &service.spec.endpoint.ports {
+            let Some((number, limits)) = number(port).zip(Some(Limits::of(port))) else {
+                continue;
+            };
+            if !limits.is_open() {
+                rules.insert(number, (limits, Some(&**service)));
+            } else if rules.get(&number).is_some_and(|(_, user)| user.is_none()) {
+                // Format 9 has left the notes of ports that are in use again.
+                rules.remove(&number);
+            }
+        }
+    }
+    rules
+}
+
+/// Gives each port of a spec the limits that `decide` makes of its present rule, if any, and of the stated ones.
+fn settle(
+    state: &State,
+    present: Option<&Service>,
+    spec: &mut ServiceSpec,
+    decide: impl Fn(Option<Limits>, Limits) -> Limits,
+) {
+    let own = own_ports(present);
+    let is_new = |port: &PublishSpec| port.published.is_some() && !own.contains_key(&key(port));
+    let has_new = spec.endpoint.ports.iter().any(is_new);
+    let rules = if has_new {
+        port_rules(state)
+    } else {
+        BTreeMap::new()
+    };
+    let labels = |spec: &ServiceSpec| {
+        [ServiceSpec::PORTS_FROM, ServiceSpec::RATE]
+            .map(|name| spec.any_label(name).map(str::to_owned))
+    };
+    let has_same_labels = present.is_some_and(|service| labels(&service.spec) == labels(spec));
+    let (has_list, has_rate) = (spec.has_default_clients(), spec.has_default_rate());
+    for port in &mut spec.endpoint.ports {
+        let known = own.get(&key(port));
+        let of_number = || Some(rules.get(&number(port)?)?.0.clone());
+        let rule = known.map(|known| Limits::of(known)).or_else(of_number);
+        let limits = decide(rule, Limits::of(port));
+        let untouched = known.filter(|known| has_same_labels && Limits::of(known) == limits);
+        let has_both = has_list && !limits.from.is_empty() || has_rate && limits.rate.is_some();
+        port.is_within_labels = untouched.map_or(has_both, |known| known.is_within_labels);
+        (port.from, port.rate) = (limits.from, limits.rate);
+    }
+}
+
+/// Completes the ports of a request with their rules.
+pub(crate) fn complete(state: &State, present: Option<&Service>, spec: &mut ServiceSpec) {
+    settle(state, present, spec, |rule, stated| {
+        rule.unwrap_or_default().changed_by(&stated)
+    });
+}
+
+/// Gives the ports of an earlier spec their present rules.
+pub(super) fn restore(state: &State, present: Option<&Service>, earlier: &mut ServiceSpec) {
+    settle(state, present, earlier, Option::unwrap_or);
+}
+
+/// Moves rules between the ports of a service and their records, when it is created, changed or removed.
+pub(crate) fn follow(draft: &mut Draft, old: Option<&ServiceSpec>, new: Option<&ServiceSpec>) {
+    let numbers = |spec: Option<&ServiceSpec>| {
+        let ports = spec.into_iter().flat_map(|spec| &spec.endpoint.ports);
+        BTreeSet::from_iter(ports.filter_map(number))
+    };
+    let (had, has) = (numbers(old), numbers(new));
+    forget(draft, &(&has - &had));
+    let Some(old) = old else { return };
+    for port in old
+        .endpoint
+        .ports
+        .iter()
+        .filter(|port| !Limits::of(port).is_open())
+    {
+        match number(port).filter(|number| !has.contains(number)) {
+            Some(number) if draft.has_format_10() => store(draft, number, Limits::of(port)),
+            Some(_) => format9::store_port_rule(draft, old, port),
+            None => {}
+        }
+    }
+}
+
+/// Sets the rule of a number that no service publishes.
+pub(crate) fn store(draft: &mut Draft, number: Number, limits: Limits) {
+    forget(draft, &[number].into());
+    if !limits.is_open() {
+        let rule = PortRule {
+            id: draft.new_id(),
+            meta: Meta::default(),
+            name: name(number),
+            port: number.0,
+            protocol: number.1,
+            from: limits.from,
+            rate: limits.rate,
+        };
+        draft.put(rule);
+    }
+}
+
+fn forget(draft: &mut Draft, numbers: &BTreeSet<Number>) {
+    if numbers.is_empty() {
+        return;
+    }
+    let rules = numbers
+        .iter()
+        .filter_map(|number| draft.named::<PortRule>(&name(*number)));
+    for id in Vec::from_iter(rules.map(|rule| rule.id)) {
+        draft.remove::<PortRule>(id);
+    }
+    format9::forget_port_rules(draft, |port| {
+        number(port).is_some_and(|own| numbers.contains(&own))
+    });
+}

@@ -1,0 +1,43 @@
+//! Asks nodes what managers need to know about some specs before they admit them.
+
+use control::State;
+use control::command::Observed;
+use model::spec::ServiceSpec;
+
+use super::volume::existing;
+use super::{address, swarm_claims};
+use crate::ThisNode;
+
+#[derive(Debug)]
+pub(super) struct Observation {
+    pub(super) observed: Observed,
+    pub(super) warnings: Vec<String>,
+    /// A sentence for each volume whose options a service changes, which has no effect.
+    pub(super) other_options: Vec<String>,
+}
+
+pub(super) async fn observe(
+    agent: &ThisNode,
+    state: &State,
+    specs: &[&ServiceSpec],
+) -> Observation {
+    let (swarm_claims, silent) = swarm_claims::observe(agent, state, specs).await;
+    let existing = existing::find(agent, state, specs).await;
+    let mut warnings = existing.warnings;
+    warnings.extend(silent);
+    for spec in specs {
+        warnings.extend(address::reach_warnings(
+            agent,
+            state,
+            std::slice::from_ref(spec),
+        ));
+    }
+    Observation {
+        observed: Observed {
+            copies: existing.copies,
+            swarm_claims,
+        },
+        warnings,
+        other_options: existing.other_options,
+    }
+}
