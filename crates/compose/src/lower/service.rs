@@ -84,6 +84,7 @@ impl Lowering<'_> {
         {
             restart.condition = RestartCondition::OnFailure;
         }
+        let mode = with_present_replicas(mode, node, deployed);
         let mut task = TaskSpec {
             networks: self.network_uses(key, node)?,
             resources: resources(node)?,
@@ -215,8 +216,24 @@ fn either<'a>(one: &'a Node, other: &'a Node) -> &'a Node {
     if one.is_null() { other } else { one }
 }
 
+fn stated_replicas(service: &Node) -> &Node {
+    either(&service["deploy"]["replicas"], &service["scale"])
+}
+
+/// A file without a number leaves it to `service scale`.
+fn with_present_replicas(mode: Mode, service: &Node, deployed: Option<&ServiceSpec>) -> Mode {
+    match (mode, deployed.map(|spec| spec.mode)) {
+        (Mode::Replicated { .. }, Some(present @ Mode::Replicated { .. }))
+            if stated_replicas(service).is_null() =>
+        {
+            present
+        }
+        _ => mode,
+    }
+}
+
 fn mode(service: &Node) -> Result<Mode> {
-    let stated = either(&service["deploy"]["replicas"], &service["scale"]);
+    let stated = stated_replicas(service);
     let replicas = stated.ranged()?.unwrap_or(1);
     match service["deploy"]["mode"].as_str() {
         "global" | "global-job" if !stated.is_null() => {

@@ -1,6 +1,6 @@
 //! Meanings that depend on the cluster, and on what is deployed there.
 
-use api::cluster::{MountKind, RestartCondition, ServiceSpec};
+use api::cluster::{Mode, MountKind, RestartCondition, ServiceSpec};
 
 use super::{files, project, service};
 use crate::{DataDirectories, Site};
@@ -242,7 +242,7 @@ fn a_directory_in_use_changes_its_place_only_by_force_and_without_a_writer() {
     assert_eq!(lower(&text, &site).unwrap(), first);
     site.is_forced = true;
     assert!(lower(&text, &site).unwrap_err().contains("still writes"));
-    first.mode = api::cluster::Mode::Replicated { replicas: 0 };
+    first.mode = Mode::Replicated { replicas: 0 };
     site.services.insert(first.name.clone(), first);
     let second = lower(&text, &site).unwrap();
     assert_eq!(place(&second).0, MountKind::Volume);
@@ -334,7 +334,7 @@ fn a_global_service_keeps_its_nodes_though_another_binds_its_directory_on_one() 
     let mut tied = lower(&text, &site(true, None)).unwrap();
     tied.labels.remove(api::DATA_DIRS_LABEL);
     let mut global = ServiceSpec {
-        mode: api::cluster::Mode::Global,
+        mode: Mode::Global,
         ..tied.clone()
     };
     global.task.placement.constraints.clear();
@@ -349,4 +349,32 @@ fn a_global_service_keeps_its_nodes_though_another_binds_its_directory_on_one() 
     assert_eq!(place(&lower(&text, &later).unwrap()), place(&global));
     later.services.remove("other");
     assert_eq!(place(&lower(&text, &later).unwrap()), place(&global));
+}
+
+#[test]
+fn a_file_without_replicas_leaves_their_number_alone() {
+    let replicated = |replicas| Mode::Replicated { replicas };
+    let job = |total| Mode::ReplicatedJob {
+        concurrent: total,
+        total,
+    };
+    for (present, keys, expected) in [
+        (replicated(4), "", replicated(4)),
+        (replicated(0), "deploy: {mode: replicated}", replicated(0)),
+        (replicated(4), "deploy: {replicas: 1}", replicated(1)),
+        (replicated(4), "scale: 2", replicated(2)),
+        (replicated(4), "deploy: {mode: replicated-job}", job(1)),
+        (job(0), "deploy: {labels: {netd.schedule: manual}}", job(1)),
+        (Mode::Global, "", replicated(1)),
+    ] {
+        let mut site = Site::default();
+        let mut deployed = lower(&service(""), &site).unwrap();
+        deployed.mode = present;
+        site.services.insert(deployed.name.clone(), deployed);
+        assert_eq!(
+            lower(&service(keys), &site).unwrap().mode,
+            expected,
+            "{keys}"
+        );
+    }
 }
