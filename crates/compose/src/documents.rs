@@ -11,7 +11,7 @@ use crate::problem::{Cause, Location, Result};
 use crate::reader::{MAX_DEPTH, Reader};
 use crate::schema::{PROJECT, SERVICE, SERVICES};
 use crate::tree::{NODE_BYTES, Node, Value};
-use crate::variables::{self, Format, Variables};
+use crate::variables::{self, Format, Section, Variables};
 use crate::yaml;
 use crate::{amend, lists};
 
@@ -63,7 +63,7 @@ pub(crate) fn combine(
     for (path, documents) in files {
         including.push(path.clone());
         for mut document in documents {
-            variables::interpolate(reader, &mut document, scope.variables)?;
+            variables::interpolate(reader, (&mut document, Section::File), scope.variables)?;
             if reader.has_problems() {
                 continue;
             }
@@ -230,7 +230,7 @@ impl Bases<'_, '_> {
         let mut all = Node::new(at, Value::Null);
         for mut document in parse(reader, at, path)? {
             let mut services = document.take("services");
-            variables::interpolate(reader, &mut services, scope.variables)?;
+            variables::interpolate(reader, (&mut services, Section::Services), scope.variables)?;
             Checker { reader, scope }.check(&mut services, SERVICES, "services")?;
             merge(&mut all, services, SERVICES);
         }

@@ -9,7 +9,7 @@ use crate::problem::{Cause, Error, Location, Result};
 use crate::project::Project;
 use crate::reader::{Reader, resolve};
 use crate::tree::Node;
-use crate::variables::{NAME_VARIABLE, Variables, interpolate};
+use crate::variables::{NAME_VARIABLE, Section, Variables, interpolate};
 use crate::{complete, documents};
 
 const DEFAULT_FILES: [&str; 4] = [
@@ -95,7 +95,7 @@ fn name(
         .map(|it| &it["name"])
         .rfind(|it| !it.is_null());
     let mut stated = stated.cloned().unwrap_or_default();
-    interpolate(reader, &mut stated, variables)?;
+    interpolate(reader, (&mut stated, Section::Other), variables)?;
     let last = directory.file_name().unwrap_or_default().to_string_lossy();
     Ok(normalize(
         &stated.stated().unwrap_or_else(|| last.into_owned()),

@@ -135,7 +135,7 @@ pub enum Cause {
         /// The name that they share.
         name: String,
     },
-    /// A variable with `?` has no value.
+    /// A variable with `?`, or in a mount or port, has no value.
     #[error("variable {name} is required{}{message}", if message.is_empty() { "" } else { ": " })]
     Variable {
         /// The variable.

@@ -19,30 +19,58 @@ const BAD_VARIABLE: Cause = Cause::Syntax(
     "invalid variable: expected ${NAME}, optionally with :-, -, :?, ?, :+ or +; write $$ for a dollar sign",
 );
 
+/// The part of a Compose file that a node belongs to, as far as that decides on unset variables.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Section {
+    File,
+    Services,
+    Service,
+    Volumes,
+    Volume,
+    /// An empty text there would select other data or another port.
+    MountOrPort,
+    Other,
+}
+
+impl Section {
+    fn child(self, key: &str) -> Self {
+        match (self, key) {
+            (Self::File, "services") => Self::Services,
+            (Self::File, "volumes") => Self::Volumes,
+            (Self::Services, _) => Self::Service,
+            (Self::Volumes, _) => Self::Volume,
+            (Self::Service, "volumes" | "tmpfs" | "ports")
+            | (Self::Volume, "name" | "external" | "driver_opts")
+            | (Self::MountOrPort, _) => Self::MountOrPort,
+            _ => Self::Other,
+        }
+    }
+}
+
 /// Interpolates all values of a tree. Keys stay as they are.
 pub(crate) fn interpolate(
     reader: &mut Reader<'_>,
-    node: &mut Node,
+    (node, section): (&mut Node, Section),
     from: &Variables,
 ) -> Result<()> {
     if let Some(text) = node.text().filter(|it| it.contains('$')) {
-        node.value = Value::Text(expand(
-            reader,
-            text,
-            Origin {
-                at: &node.at,
-                layers: &[from],
-                is_private: false,
+        let origin = Origin {
+            at: &node.at,
+            layers: &[from],
+            unset: if section == Section::MountOrPort {
+                Unset::Refuse
+            } else {
+                Unset::Warn
             },
-            0,
-        )?);
+        };
+        node.value = Value::Text(expand(reader, text, origin, 0)?);
     }
     for item in node.items_mut() {
-        let step = interpolate(reader, item, from);
+        let step = interpolate(reader, (item, section), from);
         reader.report(step)?;
     }
-    for (_, child) in node.entries_mut() {
-        let step = interpolate(reader, child, from);
+    for (key, child) in node.entries_mut() {
+        let step = interpolate(reader, (child, section.child(key)), from);
         reader.report(step)?;
     }
     Ok(())
@@ -60,8 +88,16 @@ fn find<'a>(layers: Layers<'a>, name: &str) -> Option<&'a str> {
 struct Origin<'a> {
     at: &'a Location,
     layers: Layers<'a>,
-    /// Whether the text may be a password with a dollar sign, whose rest looks like a name.
-    is_private: bool,
+    unset: Unset,
+}
+
+/// The answer to a variable that has neither a value nor a default.
+#[derive(Clone, Copy)]
+enum Unset {
+    Warn,
+    /// The text may be a password with a dollar sign, whose rest looks like a name.
+    WarnWithoutName,
+    Refuse,
 }
 
 fn expand(reader: &mut Reader<'_>, text: &str, origin: Origin<'_>, depth: usize) -> Result<String> {
@@ -99,13 +135,22 @@ fn expand(reader: &mut Reader<'_>, text: &str, origin: Origin<'_>, depth: usize)
             None => (value, operation),
         };
         match (operator.split_at_checked(1), value) {
-            (None, None) if operation.is_empty() && origin.is_private => {
-                let text = "a variable in this value is not set, and is left empty: single quotes keep a `$`";
-                reader.warn(at, text);
-            }
-            (None, None) if operation.is_empty() => {
-                reader.warn(at, format!("variable {name} is not set, and is left empty"));
-            }
+            (None, None) if operation.is_empty() => match origin.unset {
+                Unset::Warn => {
+                    reader.warn(at, format!("variable {name} is not set, and is left empty"));
+                }
+                Unset::WarnWithoutName => {
+                    let text = "a variable in this value is not set, and is left empty: single quotes keep a `$`";
+                    reader.warn(at, text);
+                }
+                Unset::Refuse => {
+                    let message = format!(
+                        "it is in a mount or port; set it, or give it a default: ${{{name}:-VALUE}}"
+                    );
+                    let name = name.to_owned();
+                    return Err(at.problem(Cause::Variable { name, message }));
+                }
+            },
             (None, Some(value)) if operation.is_empty() => expanded.push_str(value),
             (Some(("-" | "?", _)), Some(value)) => expanded.push_str(value),
             (Some(("+", _)), None) => {}
@@ -198,7 +243,7 @@ pub(crate) fn read_file(
                 let origin = Origin {
                     at: &at,
                     layers: &layers,
-                    is_private: true,
+                    unset: Unset::WarnWithoutName,
                 };
                 Some(expand(reader, &value.0, origin, 0)?)
             }

@@ -235,3 +235,40 @@ fn a_thousand_services_are_within_the_limits() {
     }
     assert_eq!(super::deploy(&text).unwrap().services[999].key, "s999");
 }
+
+#[test]
+fn an_unset_variable_in_a_mount_or_port_is_refused() {
+    let base = "#> b.yaml\nservices: {b: {ports: ['$U:80']}}\n";
+    for (text, place) in [
+        (service("volumes: ['${U}/db:/data']"), "compose.yaml:2"),
+        (
+            service("volumes: [{type: bind, source: /srv/$U, target: /d}]"),
+            "compose.yaml:2",
+        ),
+        (service("tmpfs: /run/$U"), "compose.yaml:2"),
+        (service("ports: ['${V:-$U}:80']"), "compose.yaml:2"),
+        (
+            service("ports: [{target: 80, published: $U}]"),
+            "compose.yaml:2",
+        ),
+        (
+            service("volumes: ['d:/d']") + "volumes: {d: {name: d$U}}",
+            "compose.yaml:3",
+        ),
+        (
+            service("extends: {file: b.yaml, service: b}") + base,
+            "b.yaml:1",
+        ),
+    ] {
+        let refusal = project(&text).unwrap_err().to_string();
+        let expected = format!("{place}: variable U is required");
+        assert!(refusal.starts_with(&expected), "{text}: {refusal}");
+    }
+    for keys in [
+        "volumes: ['/srv${U:-}:/data', '/a${U:+b}:/a', '/$$U:/b']",
+        "ports: ['${U-80}:80']",
+        "labels: {ports: $U}",
+    ] {
+        project(&service(keys)).unwrap();
+    }
+}
