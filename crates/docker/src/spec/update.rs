@@ -35,6 +35,8 @@ impl ServiceSpec {
         let mut merged = merge(&json!(current), &json!(shown), json!(sent));
         if std::mem::discriminant(&sent.mode) != std::mem::discriminant(&current.mode) {
             merged["Mode"] = json!(sent.mode);
+        } else if self.leaves_replicas_alone() {
+            merged["Mode"] = json!(current.mode);
         }
         let merged = serde_json::from_value(merged);
         let mut merged: wire::ServiceSpec =
@@ -44,12 +46,17 @@ impl ServiceSpec {
             merged.task.health = sent.task.health;
         }
         // `shown` lacks the options of a network that was named by its ID, so their removal is no difference.
-        if Stated::has_networks(current.docker.as_deref())
-            && !Stated::has_networks(sent.docker.as_deref())
-        {
+        if Stated::has_networks(current.docker.as_deref()) {
             merged.docker = sent.docker;
         }
         Ok(merged)
+    }
+
+    /// Whether this is `docker stack deploy` of a file without `replicas`. Other updates without a number mean 1, as in Swarm.
+    fn leaves_replicas_alone(&self) -> bool {
+        let replicated = self.mode.replicated.as_ref();
+        self.labels.contains_key(api::STACK_LABEL)
+            && replicated.is_some_and(|mode| mode.replicas.is_none())
     }
 }
 
@@ -168,6 +175,36 @@ mod tests {
             [before, after].map(|it| Stated::has_networks(it.docker.as_deref())),
             [true, false]
         );
+    }
+
+    #[test]
+    fn one_network_loses_its_options_while_another_keeps_them() {
+        let with = |options: Value| {
+            let networks = json!([{"Target": "id", "DriverOpts": options}, {"Target": "other", "DriverOpts": {"c": "d"}}]);
+            let spec =
+                json!({"TaskTemplate": {"ContainerSpec": {"Image": "web"}, "Networks": networks}});
+            read::<ServiceSpec>(spec.to_string().as_bytes()).unwrap()
+        };
+        let mut before = with(json!({"gone": "b"})).wire(None).unwrap();
+        before.task.networks[0].network = "name".to_owned();
+        let after = with(json!({})).apply_to(&before, None).unwrap();
+        assert!(!after.docker.unwrap().contains("gone"));
+    }
+
+    #[test]
+    fn a_deploy_without_replicas_leaves_their_number_alone() {
+        let mode = wire::Mode::Replicated { replicas: 4 };
+        let before = wire::ServiceSpec { mode, ..current() };
+        for (label, stated, replicas) in [
+            (api::STACK_LABEL, json!({}), 4),
+            (api::STACK_LABEL, json!({"Replicas": 1}), 1),
+            ("other", json!({}), 1),
+        ] {
+            let spec = json!({"Labels": {label: "shop"}, "Mode": {"Replicated": stated}, "TaskTemplate": {"ContainerSpec": {"Image": "web"}}});
+            let sent: ServiceSpec = read(spec.to_string().as_bytes()).unwrap();
+            let after = sent.apply_to(&before, None).unwrap();
+            assert_eq!(after.mode, wire::Mode::Replicated { replicas });
+        }
     }
 
     #[test]
