@@ -291,12 +291,7 @@ impl<'a> Shown<'a> {
             },
             spec,
             previous_spec: previous.map(|it| ServiceSpec::show(it, names)),
-            update_status: it.update.as_ref().map(|update| UpdateStatus {
-                state: &update.state,
-                started_at: update.started,
-                completed_at: update.ended,
-                message: &update.message,
-            }),
+            update_status: update_status(it),
             service_status: None,
             job_status: is_job(&it.spec).then_some(JobStatus {
                 job_iteration: Version {
@@ -306,6 +301,25 @@ impl<'a> Shown<'a> {
             }),
         }
     }
+}
+
+/// A deploy does not run a scheduled job. Docker's client would wait for a run unless the update is complete.
+fn update_status(service: &wire::Service) -> Option<UpdateStatus<'_>> {
+    let schedule = service.schedule.as_ref();
+    if schedule.is_some_and(|schedule| schedule.running_since.is_none()) {
+        return Some(UpdateStatus {
+            state: "completed",
+            started_at: service.updated,
+            completed_at: Some(service.updated),
+            message: "the job waits for its next run",
+        });
+    }
+    service.update.as_ref().map(|update| UpdateStatus {
+        state: &update.state,
+        started_at: update.started,
+        completed_at: update.ended,
+        message: &update.message,
+    })
 }
 
 pub(crate) const fn is_job(spec: &wire::ServiceSpec) -> bool {
