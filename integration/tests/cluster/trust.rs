@@ -125,9 +125,13 @@ fn the_next_command_sees_a_promotion_or_demotion() -> Result<()> {
         let shown = lab.netctl("n3", &status)?;
         ensure!(shown.trim() == "manager reachable", "{shown}");
         lab.netctl("n2", &["node", "demote", "n3"])?;
+        let own = lab.netctl("n3", &["cluster", "inspect", "--format={{.Role}}"])?;
+        ensure!(own.trim() == "worker", "{own}");
         let shown = lab.netctl("n1", &status)?;
         ensure!(shown.trim() == "worker", "{shown}");
     }
+    lab.netctl("n2", &["node", "demote", "n2"])?;
+    lab.netctl("n2", &["cluster", "leave"])?;
     lab.down()
 }
 

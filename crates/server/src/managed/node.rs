@@ -7,7 +7,7 @@ use control::{NodeState, Reachability};
 use model::Id;
 use model::spec::Role;
 use raft::Manager;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::address::departure;
 use super::spec::{self, Same as _};
@@ -105,12 +105,17 @@ pub(crate) async fn update(
     let (id, former_role, warnings) = updating.await?;
     if former_role != wanted.role {
         let mut own = agent.manager.clone();
+        let taken = async {
+            tokio::select! {
+                () = wait_for_role(&manager, id) => {}
+                _ = own.wait_for(Option::is_none) => {}
+            }
+            if wanted.role == Role::Worker {
+                wait_until_told(agent, &manager, id).await;
+            }
+        };
         // The change goes on without this request.
-        tokio::select! {
-            () = wait_for_role(&manager, id) => {}
-            _ = own.wait_for(Option::is_none) => {}
-            () = sleep(ROLE_TIMEOUT) => {}
-        }
+        let _ = timeout(ROLE_TIMEOUT, taken).await;
     }
     Ok(api::Accepted {
         id: id.to_string(),
@@ -129,6 +134,29 @@ async fn wait_for_role(manager: &Manager, id: Id) {
     let mut index = 0;
     while manager.state().get(id).is_some_and(|it| is_pending(it)) {
         index = manager.changed(index).await;
+    }
+}
+
+/// Returns when a demoted node knows that it is a worker, so that it can leave the cluster. A node that is not ready is not waited for.
+async fn wait_until_told(agent: &ThisNode, manager: &Manager, id: Id) {
+    const POLL: Duration = Duration::from_millis(20);
+    // A request is lost if the node changes its certificate meanwhile.
+    const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
+    let is_ready = || {
+        let state = manager.state();
+        state
+            .get::<control::Node>(id)
+            .is_some_and(|node| node.status.state == NodeState::Ready)
+    };
+    while is_ready() {
+        let node = super::gather::api_of(agent, id);
+        if let Ok(Ok(membership)) = timeout(ANSWER_TIMEOUT, node.membership()).await
+            && membership.role == api::cluster::Role::Worker
+            && membership.cluster.is_none()
+        {
+            return;
+        }
+        sleep(POLL).await;
     }
 }
 
