@@ -47,6 +47,13 @@ struct Pending {
     waiting: BTreeSet<Id>,
 }
 
+/// The nodes that get a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Asked {
+    Managers,
+    All,
+}
+
 impl BlobBroker {
     /// Registers a node's session; returns the requests to send on it.
     pub(super) fn register(&self, (node, role): (Id, Role)) -> mpsc::Receiver<BlobRequest> {
@@ -68,13 +75,28 @@ impl BlobBroker {
         query: BlobQuery,
         mut sender: MessageSender<BlobPart>,
     ) {
-        if let BlobQuery::Lease(image) = query {
-            let leases = self.state().leases.clone();
-            return leases.answer(image, sender).await;
-        }
+        let (query, asked) = match query {
+            BlobQuery::Lease(image) => {
+                let leases = self.state().leases.clone();
+                return leases.answer(image, sender).await;
+            }
+            BlobQuery::Loaded(name) => {
+                let query = BlobQuery::Name {
+                    name,
+                    is_from_registry: false,
+                };
+                (query, Asked::All)
+            }
+            // A worker must not choose what a service runs while its registry knows the name.
+            BlobQuery::Name {
+                is_from_registry: false,
+                ..
+            } => (query, Asked::Managers),
+            BlobQuery::Name { .. } | BlobQuery::Content(_) => (query, Asked::All),
+        };
         let mut parts = match find(images, query.clone()).await {
             Some(parts) => parts,
-            None => self.ask_others(client, &query),
+            None => self.ask_others(client, &query, asked),
         };
         let mut next = timeout(ANSWER_TIMEOUT, parts.recv())
             .await
@@ -96,27 +118,19 @@ impl BlobBroker {
         }
     }
 
-    /// Has other nodes look for something. Names of loaded images are asked of managers alone: a worker must not choose what a
-    /// service runs while its registry knows the name.
-    fn ask_others(&self, client: Id, query: &BlobQuery) -> mpsc::Receiver<BlobPart> {
+    /// Has other nodes look for something.
+    fn ask_others(&self, client: Id, query: &BlobQuery, asked: Asked) -> mpsc::Receiver<BlobPart> {
         let (parts, queue) = mpsc::channel(QUEUE);
         let mut state = self.state();
         state.last_request += 1;
         let id = state.last_request;
-        let is_for_managers = matches!(
-            query,
-            BlobQuery::Name {
-                is_from_registry: false,
-                ..
-            }
-        );
         let request = BlobRequest {
             id,
             query: query.clone(),
         };
         let asked = state.sessions.iter().filter(|(node, (role, session))| {
             **node != client
-                && (*role == Role::Manager || !is_for_managers)
+                && (*role == Role::Manager || asked == Asked::All)
                 && session.try_send(request.clone()).is_ok()
         });
         let waiting: BTreeSet<_> = asked.map(|(node, _)| *node).collect();
@@ -191,7 +205,8 @@ async fn find(images: &Images, query: BlobQuery) -> Option<mpsc::Receiver<BlobPa
             });
             Some(())
         }
-        BlobQuery::Lease(_) => None,
+        // The leader does not pass these on.
+        BlobQuery::Lease(_) | BlobQuery::Loaded(_) => None,
         BlobQuery::Content(digest) => {
             let path = store.blob(&digest.parse().ok()?);
             let file = File::open(path).ok()?;

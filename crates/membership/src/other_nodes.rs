@@ -97,6 +97,11 @@ impl OtherNodes {
             .ok()
     }
 
+    async fn digest(&self, query: BlobQuery) -> Option<Digest> {
+        let mut parts = self.query(query).await?;
+        std::str::from_utf8(&parts.recv().await?).ok()?.parse().ok()
+    }
+
     async fn query(&self, query: BlobQuery) -> Option<mpsc::Receiver<Bytes>> {
         let mut receiver = self.ask(query).await?;
         let first = match receiver.next().await {
@@ -120,14 +125,14 @@ impl OtherNodes {
 
 impl ImagePeers for OtherNodes {
     fn resolve<'a>(&'a self, name: &'a Name, is_from_registry: bool) -> PeerReply<'a, Digest> {
-        Box::pin(async move {
-            let query = BlobQuery::Name {
-                name: name.to_string(),
-                is_from_registry,
-            };
-            let mut parts = self.query(query).await?;
-            std::str::from_utf8(&parts.recv().await?).ok()?.parse().ok()
-        })
+        Box::pin(self.digest(BlobQuery::Name {
+            name: name.to_string(),
+            is_from_registry,
+        }))
+    }
+
+    fn loaded<'a>(&'a self, name: &'a Name) -> PeerReply<'a, Digest> {
+        Box::pin(self.digest(BlobQuery::Loaded(name.to_string())))
     }
 
     /// Without an answer of the leader, every node pulls.

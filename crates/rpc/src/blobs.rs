@@ -34,6 +34,8 @@ pub enum BlobQuery {
     /// it, until it closes the connection, or [`BlobPart::Missing`] when the lease of another node has ended. Empty data
     /// is a keepalive.
     Lease(String),
+    /// The digest of the image that was loaded under this full name on any node, also on a worker.
+    Loaded(String),
 }
 
 /// The leader's request to a node.

@@ -66,6 +66,9 @@ pub enum Denied {
     /// There is no leader, or another one.
     #[error("try another manager, or later")]
     Unavailable,
+    /// The cluster has the maximum number of nodes.
+    #[error("a cluster can have at most {0} nodes")]
+    Full(u64),
 }
 
 impl From<io::Error> for Error {

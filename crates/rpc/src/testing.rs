@@ -235,6 +235,7 @@ impl Services for Manager {
             }
             crate::BlobQuery::Content(_)
             | crate::BlobQuery::Name { .. }
+            | crate::BlobQuery::Loaded(_)
             | crate::BlobQuery::Lease(_) => {
                 vec![crate::BlobPart::Missing]
             }

@@ -11,6 +11,7 @@ pub(crate) mod data;
 pub(crate) mod gather;
 pub(crate) mod history;
 pub(crate) mod logs;
+mod lookup;
 pub(crate) mod migration;
 pub(crate) mod network;
 pub(crate) mod node;

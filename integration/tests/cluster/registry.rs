@@ -84,6 +84,27 @@ fn services_do_not_depend_on_their_registry() -> Result<()> {
     runs(usize::from(NODES))?;
     let others = lab.netctl("n11", &["image", "ls"])?;
     ensure!(others.contains("web"), "{others}");
+    // Without the registry, a worker's image counts only if it was loaded there.
+    let create = |image| {
+        lab.netctl(
+            "n1",
+            &[
+                "service",
+                "create",
+                "--name=idle",
+                "--replicas=0",
+                "--detach",
+                "--image",
+                image,
+            ],
+        )
+    };
+    let refused = format!("{:?}", create(&own));
+    ensure!(refused.contains("the lookup of image"), "{refused}");
+    let loaded = "127.0.0.1:1/loaded:1";
+    image::write(loaded, &archive)?;
+    lab.netctl("n2", &["image", "load", &archive.to_string_lossy()])?;
+    create(loaded)?;
     lab.down()
 }
 

@@ -64,5 +64,14 @@ fn tags_mean_what_their_registry_or_node_has_now() -> Result<()> {
     let update = "docker service update -d --no-resolve-image --image 127.0.0.1:5000/app web 2>&1";
     let printed = run(&lab, update)?;
     ensure!(printed.contains("may be out of date"), "{printed}");
+    // The node's copy of the tag is from the registry.
+    for command in ["create -d --name other", "update -d web"] {
+        let line = format!("service {command} --image 127.0.0.1:5000/app");
+        let refused = format!("{:?}", lab.netctl("n1", &Vec::from_iter(line.split(' '))));
+        ensure!(
+            refused.starts_with("Err") && refused.contains("Connection refused"),
+            "{refused}"
+        );
+    }
     Ok(())
 }

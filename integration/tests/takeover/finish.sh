@@ -21,7 +21,7 @@ prints '*swarm/raft/wal-v3-encrypted/*' tar -tf n1/swarm.tar
 
 DOCKER_API_VERSION=1.41 docker volume prune -f >&2
 prints '*/srv/spare*' netctl volume inspect spare
-twin() { netctl service create -d --name twin --mount src=left,dst=/data --image 127.0.0.1:1/web; }
+twin() { netctl service create -d --name twin --mount src=left,dst=/data --image "127.0.0.1:1/web@sha256:$(printf %064d 0)"; }
 refuses 'left has not moved' twin
 refuses 'migrate forget' netctl config rm $(netctl config ls -q)
 refuses '--ignore socket' migrate forget

@@ -154,16 +154,19 @@ fn with_login(wanted: Transfer) -> Result<ImagePull, Failure> {
 }
 
 /// Adds the digest to the image of an update where managers would not: to the name that the service has `before`, and for
-/// services of Docker's clients. Returns a warning if the update then has no effect.
+/// services of Docker's clients.
 pub(super) async fn pin(
     client: &Client,
     spec: &mut ServiceSpec,
     before: Option<String>,
-) -> Option<String> {
-    let name = &mut spec.task.container.as_mut()?.image;
+) -> Result<(), ClientError> {
+    let Some(container) = &mut spec.task.container else {
+        return Ok(());
+    };
+    let name = &mut container.image;
     let is_same = before.as_ref() == Some(name);
     if name.contains('@') || !is_same && spec.docker.is_none() {
-        return None;
+        return Ok(());
     }
     let (user, password) = login::credentials(name).unwrap_or_default();
     let wanted = ImagePull {
@@ -172,13 +175,9 @@ pub(super) async fn pin(
         password,
         ..ImagePull::default()
     };
-    match client.image_digest(&wanted).await {
-        Ok(outline) => {
-            *name = format!("{name}@{}", outline.id);
-            None
-        }
-        Err(error) => is_same.then(|| format!("image {name} could not be resolved: {error}")),
-    }
+    let outline = client.image_digest(&wanted).await?;
+    *name = format!("{name}@{}", outline.id);
+    Ok(())
 }
 
 /// Pulls an image.

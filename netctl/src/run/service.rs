@@ -154,7 +154,7 @@ async fn update(client: &Client, update: &Update) -> Result<(String, bool), Clie
             add_login(&mut spec);
         }
         if update.has_image() {
-            warnings.extend(image::pin(client, &mut spec, before).await);
+            image::pin(client, &mut spec, before).await?;
         }
         let change = Change { version, spec };
         client.update_service(&service.id, &change).await

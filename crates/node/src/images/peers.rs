@@ -24,6 +24,11 @@ pub trait ImagePeers: Debug + Send + Sync {
         Box::pin(async { None })
     }
 
+    /// The digest of the image that was loaded under this name on another node, also on a worker.
+    fn loaded<'a>(&'a self, _name: &'a Name) -> PeerReply<'a, Digest> {
+        Box::pin(async { None })
+    }
+
     /// Takes the lease for an image; `None` after waiting for that of another node.
     fn lease<'a>(&'a self, _name: &'a Name) -> PeerReply<'a, Lease> {
         Box::pin(async { Some(Lease::default()) })

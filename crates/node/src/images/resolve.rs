@@ -1,7 +1,8 @@
 //! The digest that a tag stands for.
 //!
-//! An image that was loaded on this node or a manager comes first, then the registry. The copy that some node has counts only if
-//! the registry fails, and never without a warning: it may be old, and a worker must not choose what others run.
+//! An image that was loaded on this node or a manager comes first, then the registry. If the registry fails, an image that was loaded
+//! on a worker counts: a worker must not choose what others run while the registry knows the name. A copy from a registry may be old,
+//! so it never answers a lookup. It serves only tasks and builds, with a warning.
 
 use std::time::Duration;
 
@@ -18,6 +19,30 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(4);
 const TASK_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Images {
+    /// The digest that a name stands for, and a warning if the image of a worker stands in for the registry's.
+    ///
+    /// # Errors
+    /// When the registry fails, and no node has loaded an image under this name.
+    pub async fn look_up(
+        &self,
+        name: &Name,
+        credentials: Option<&Credentials>,
+    ) -> Result<(Digest, Option<String>), Error> {
+        let error = match self.current(name, credentials, CLIENT_TIMEOUT).await {
+            Ok(digest) => return Ok((digest, None)),
+            Err(error) => error,
+        };
+        let Some(digest) = self.others.loaded(name).await else {
+            return Err(error);
+        };
+        let (image, error) = (name.short(), chain(&error));
+        warn!(image, error, "an image that was loaded on a worker is used");
+        let warning = format!(
+            "image {image} could not be resolved in its registry: {error}. The image that was loaded on a worker is used."
+        );
+        Ok((digest, Some(warning)))
+    }
+
     /// The name of an image with the digest that all tasks of a service get, and a warning if the tag could not be resolved. The
     /// name has no digest if no node has the image either.
     ///
@@ -63,7 +88,7 @@ impl Images {
         name: &Name,
         credentials: Option<&Credentials>,
     ) -> Result<(Digest, Option<Outline>), Error> {
-        let digest = self.current(name, credentials, CLIENT_TIMEOUT).await?;
+        let (digest, _) = self.look_up(name, credentials).await?;
         let (store, registry) = (self.store()?, self.registry()?);
         let asking = registry.outline((name, &digest), credentials);
         if let Ok(Ok(outline)) = timeout(CLIENT_TIMEOUT, asking).await {

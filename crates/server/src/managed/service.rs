@@ -65,7 +65,7 @@ pub(super) async fn check_networks(agent: &Handle, spec: &ServiceSpec) -> Result
     }
 }
 
-/// Adds the digest to a new name of the service's image, and returns a warning if tasks may get an old image.
+/// Adds the digest to a new name of the service's image, and returns a warning if tasks may get an old image. A failed lookup is refused.
 ///
 /// Docker's clients add digests themselves where they want them, as with Swarm. Without one each task resolves the tag.
 async fn resolve_image(
@@ -84,7 +84,9 @@ async fn resolve_image(
         return Ok(None);
     }
     let name: Name = container.image.parse().map_err(images::Error::from)?;
-    let pins = is_new && stated.docker.is_none();
+    let pins = is_new
+        && (stated.docker.is_none()
+            || now.is_some_and(|now| super::lookup::has_client_failed(stated, now)));
     if let Some(pinned) = agent.images.try_pin(&name) {
         if pins {
             container.image = pinned.short();
@@ -98,7 +100,7 @@ async fn resolve_image(
         let checking = Box::pin(async move { images.check(&name, login.as_ref()).await });
         return Ok(run_on(&agent.runtime, checking).await?);
     }
-    let pinning = Box::pin(async move { images.pin(&name, login.as_ref()).await });
+    let pinning = Box::pin(super::lookup::pin(images, name, login));
     let warning;
     (container.image, warning) = run_on(&agent.runtime, pinning).await?;
     Ok(warning)

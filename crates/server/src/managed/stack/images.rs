@@ -1,7 +1,6 @@
 //! The digests of a stack's images. A service keeps its digest while the name of its image stays the same.
 
 use std::collections::BTreeMap;
-use std::mem::discriminant;
 
 use ::images::Name;
 use api::{StackReport, StackStep};
@@ -10,6 +9,7 @@ use model::spec::RegistryLogin;
 use tokio::task::JoinSet;
 
 use crate::ThisNode;
+use crate::managed::lookup;
 use crate::managed::service::moved_tag;
 use crate::refusal::Refusal;
 
@@ -22,8 +22,8 @@ pub(super) enum Lookups {
     All,
 }
 
-/// Adds digests to the images of the step's services. The report has the images that were looked up, and as failures the
-/// lookups without which a deploy would leave an old release, or none.
+/// Adds digests to the images of the step's services. The report has the images that were looked up. A failed lookup
+/// refuses the step.
 pub(super) async fn pin(
     agent: &ThisNode,
     state: &State,
@@ -35,30 +35,6 @@ pub(super) async fn pin(
     let mut waiting = Vec::new();
     for spec in &mut wanted.services {
         let service = spec.name.to_string();
-        // Its task stops before a node has fetched the next image.
-        let stops_early = match state.named::<Service>(&service) {
-            Some(now) => {
-                now.spec
-                    .task
-                    .fixed_addresses()
-                    .is_some_and(|it| !it.is_empty())
-                    || discriminant(&now.spec.mode) != discriminant(&spec.mode)
-            }
-            None => {
-                step.prune
-                    && spec
-                        .endpoint
-                        .ports
-                        .iter()
-                        .filter_map(|it| it.published)
-                        .any(|port| {
-                            state
-                                .all::<Service>()
-                                .flat_map(|it| &it.endpoint.ports)
-                                .any(|it| it.port == port)
-                        })
-            }
-        };
         let container = spec.task.process.container.as_mut();
         let Some(container) = container.filter(|_| step.services.contains(&service)) else {
             continue;
@@ -76,31 +52,18 @@ pub(super) async fn pin(
             let key = name.short();
             let (_, login) = questions.entry(key.clone()).or_insert((name, None));
             *login = login.take().or_else(|| container.login.clone());
-            waiting.push((service, key, (is_kept, stops_early), container));
+            waiting.push((service, key, container));
         }
     }
     let answers = look_up(agent, questions).await?;
-    let (mut images, mut failures) = (BTreeMap::new(), Vec::new());
-    for (service, key, (is_kept, stops_early), container) in waiting {
-        match &answers[&key] {
-            // A registry that is down must not replace tasks.
-            (_, Some(_)) if is_kept => failures.push(format!(
-                "service {service} keeps its image, since the lookup of {key} failed"
-            )),
-            (pinned, _) => container.image.clone_from(pinned),
-        }
-        if container.image.contains('@') {
-            images.insert(service, container.image.clone());
-        } else if stops_early && !is_kept {
-            failures.push(format!(
-                "service {service} would be down if no node can fetch {key}, whose lookup failed"
-            ));
-        }
+    let mut images = BTreeMap::new();
+    for (service, key, container) in waiting {
+        container.image.clone_from(&answers[&key].0);
+        images.insert(service, container.image.clone());
     }
     warnings.extend(answers.into_values().filter_map(|(_, warning)| warning));
     Ok(StackReport {
         warnings,
-        failures,
         images,
         ..StackReport::default()
     })
@@ -116,19 +79,30 @@ fn present_image(state: &State, service: &str, name: &Name) -> Option<String> {
     (pinned == now).then(|| image.clone())
 }
 
-/// Looks up all images at once; returns the pinned name of each, and a warning if it could not be resolved.
+/// Looks up all images at once; returns the pinned name of each, and its warning. A refusal names all that have failed.
 async fn look_up(
     agent: &ThisNode,
     questions: BTreeMap<String, (Name, Option<RegistryLogin>)>,
-) -> Result<BTreeMap<String, (String, Option<String>)>, ::images::Error> {
+) -> Result<BTreeMap<String, (String, Option<String>)>, Refusal> {
     let mut asking = JoinSet::new();
     for (key, (name, login)) in questions {
         let (images, login) = (
             agent.images.clone(),
             login.as_ref().map(node::images::credentials),
         );
-        let pinning = async move { images.pin(&name, login.as_ref()).await.map(|it| (key, it)) };
+        let pinning = async move { (key, lookup::pin(images, name, login).await) };
         asking.spawn_on(pinning, &agent.runtime);
     }
-    asking.join_all().await.into_iter().collect()
+    let (mut answers, mut failures) = (BTreeMap::new(), Vec::new());
+    for (key, answer) in asking.join_all().await {
+        match answer {
+            Ok(pinned) => drop(answers.insert(key, pinned)),
+            Err(refusal) => failures.push(refusal.to_string()),
+        }
+    }
+    if failures.is_empty() {
+        return Ok(answers);
+    }
+    failures.sort();
+    Err(Refusal::Unusable(failures.join("\n")))
 }

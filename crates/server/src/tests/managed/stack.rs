@@ -6,7 +6,7 @@ use control::{Task, TaskState, TaskStatus};
 
 use super::*;
 
-/// A name whose lookup would fail at once, with a warning.
+/// A name whose lookup fails at once.
 const IMAGE: &str = "127.0.0.1:1/app:1";
 
 #[tokio::test]
@@ -35,12 +35,10 @@ async fn a_stack_is_planned_deployed_rotated_and_rolled_back() {
         StackReport::default()
     );
     same.resolve.push("web".to_owned());
-    let report = client.apply_stack("shop", &same).await.unwrap();
-    assert!(report.changes.is_empty() && report.warnings[0].contains("keeps its image"));
-    assert_eq!(
-        client.plan_stack("shop", &same).await.unwrap().failures,
-        report.warnings[..1]
-    );
+    let planned = client.plan_stack("shop", &same).await;
+    for refused in [planned, client.apply_stack("shop", &same).await] {
+        assert_lookup_failed(refused);
+    }
 
     let second = shop("second password", IMAGE, 0);
     let report = client.apply_stack("shop", &second).await.unwrap();
@@ -122,6 +120,54 @@ async fn a_removal_keeps_the_network_until_the_tasks_have_ended() {
     );
     assert_eq!(report.warnings, [""; 0]);
     assert_eq!(status(&client.remove_stack("shop").await.unwrap_err()), 404);
+}
+
+#[tokio::test]
+async fn a_failed_lookup_refuses_every_command_that_has_asked_for_one() {
+    let cluster = start().await;
+    let client = &cluster.node.client;
+    let step = shop("password", IMAGE, 0);
+    assert_lookup_failed(client.apply_stack("shop", &step).await);
+    assert_eq!(client.stacks().await.unwrap(), []);
+
+    let mut bare = step.spec.services[0].clone();
+    bare.task.secrets.clear();
+    bare.task.networks.clear();
+    let label = "com.docker.stack.image".to_owned();
+    bare.labels.insert(label.clone(), IMAGE.to_owned());
+    assert_lookup_failed(client.create_service(&bare).await);
+    let mut pinned = bare.clone();
+    pinned.task.container.as_mut().unwrap().image = format!("{IMAGE}@sha256:{}", "a".repeat(64));
+    client.create_service(&pinned).await.unwrap();
+
+    let update = async |spec: &ServiceSpec| {
+        let version = client.service("web").await.unwrap().version;
+        let spec = spec.clone();
+        client
+            .update_service("web", &Change { version, spec })
+            .await
+    };
+    assert_lookup_failed(update(&bare).await);
+    // `docker stack deploy` of an unchanged file.
+    bare.docker = Some("{}".to_owned());
+    assert_lookup_failed(update(&bare).await);
+    // `docker service update --no-resolve-image`.
+    let mut unresolved = bare.clone();
+    unresolved.task.placement.platforms = vec!["linux/amd64".to_owned()];
+    update(&unresolved).await.unwrap();
+    update(&pinned).await.unwrap();
+    // `docker stack deploy --resolve-image never` with another image.
+    bare.labels.insert(label, "127.0.0.1:1/app:2".to_owned());
+    "127.0.0.1:1/app:2".clone_into(&mut bare.task.container.as_mut().unwrap().image);
+    update(&bare).await.unwrap();
+}
+
+fn assert_lookup_failed<T: std::fmt::Debug>(answer: Result<T, ClientError>) {
+    let text = answer.unwrap_err().to_string();
+    assert!(
+        text.contains(&format!("the lookup of image {IMAGE} failed")),
+        "{text}"
+    );
 }
 
 /// A cluster whose format has been raised.
