@@ -28,7 +28,13 @@ pub async fn receive(request: Request) -> Result<Bytes, Error> {
     let body = timeout(TIMEOUT, Bytes::from_request(request, &())).await;
     let body =
         body.map_err(|_| Error::new(StatusCode::REQUEST_TIMEOUT, "the request is incomplete"))?;
-    body.map_err(|error| Error::new(error.status(), error.body_text()))
+    body.map_err(|error| match error.status() {
+        // The default of axum.
+        status @ StatusCode::PAYLOAD_TOO_LARGE => {
+            Error::new(status, "a request can have at most 2 MiB")
+        }
+        status => Error::new(status, error.body_text()),
+    })
 }
 
 /// Reads a value.

@@ -140,6 +140,14 @@ async fn ask(
     match rpc::join(&address, &request.token, request.availability).await {
         Ok(credentials) => Ok((credentials, address)),
         Err(rpc::Error::Denied(Denied::Token(refusal))) => Err(refusal.into()),
+        Err(rpc::Error::Denied(Denied::Full(limit))) => Err(MembershipError::Refused(
+            control::command::CommandError::Limit {
+                owner: "a cluster",
+                limit,
+                what: "nodes",
+                wanted: limit.saturating_add(1),
+            },
+        )),
         Err(source) => Err(MembershipError::Unreached { address, source }),
     }
 }

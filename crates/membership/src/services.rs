@@ -90,11 +90,14 @@ impl Services for ManagerServices {
                 let node = Id::new(random());
                 let certificate = issue(&state, &self.tls, &request, (node, role)).await?;
                 let adding = self.manager.command(|draft| {
+                    if let Err(full) = check_room(draft) {
+                        return Ok(Err(full));
+                    }
                     add_node(draft, node, role)?;
                     draft.change::<Node>(node, |it| it.spec.availability = availability);
-                    Ok(())
+                    Ok(Ok(()))
                 });
-                adding.await.map_err(|_| Denied::Unavailable)?;
+                adding.await.map_err(|_| Denied::Unavailable)??;
                 Ok(certificate)
             }
         }
@@ -201,4 +204,31 @@ fn runs_api_task(state: &State, node: Id) -> bool {
 fn has_manager(state: &State, node: Id) -> bool {
     let node = state.get::<Node>(node);
     node.is_some_and(|it| it.role == Role::Manager)
+}
+
+/// Refuses a further node if the pools of gateway addresses have no block for it.
+fn check_room(state: &State) -> Result<(), Denied> {
+    const MAX_NODES: u64 = 512;
+    if state.all::<Node>().count() as u64 >= MAX_NODES {
+        return Err(Denied::Full(MAX_NODES));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use control::Draft;
+
+    use super::*;
+
+    #[test]
+    fn the_node_beyond_the_limit_is_refused_with_its_number() {
+        let mut draft = Draft::new(&State::default(), node::host::now(), 0);
+        for number in 1..=512 {
+            check_room(&draft).unwrap();
+            add_node(&mut draft, Id::new(number), Role::Worker).unwrap();
+        }
+        let refusal = check_room(&draft).unwrap_err().to_string();
+        assert_eq!(refusal, "a cluster can have at most 512 nodes");
+    }
 }

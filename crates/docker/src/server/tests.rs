@@ -92,3 +92,15 @@ fn short_requests_are_small_and_concern_one_service() {
     let chunked = Body::from_stream(Body::from("{}").into_data_stream());
     assert!(!is("POST", "/services/create", chunked));
 }
+
+#[tokio::test]
+async fn a_request_that_is_too_large_is_refused_with_the_limit() {
+    let routes = router(Arc::new(api::Client::new("/nowhere/netd.sock")));
+    for (size, is_refused) in [(2 << 20, false), ((2 << 20) + 1, true)] {
+        let request = Request::post("/services/create").body(Body::from(vec![b' '; size]));
+        let response = routes.clone().oneshot(request.unwrap()).await.unwrap();
+        let text = to_bytes(response.into_body(), 10_000).await.unwrap();
+        let text = String::from_utf8_lossy(&text);
+        assert_eq!(text.contains("at most 2 MiB"), is_refused, "{text}");
+    }
+}

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use api::AccessRole::{self, Admin, Discover, Metrics, Operate, Read};
 use api::path::PREFIX;
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
-use axum::http::Method;
+use axum::http::{Method, StatusCode};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use http_body_util::Limited;
@@ -51,6 +51,14 @@ fn guard_for(routes: Router, grant: Grant) -> Router {
     routes.layer(from_fn(move |request: Request, next: Next| async move {
         if let Some(refused) = refuse_early(&request, grant) {
             return refused;
+        }
+        if request.body().size_hint().lower() > MAX_BODY as u64 {
+            let text = format!(
+                "a request below the role admin can have at most {} MiB",
+                MAX_BODY >> 20
+            );
+            let refusal = docker::Error::new(StatusCode::PAYLOAD_TOO_LARGE, text);
+            return docker::with_headers(refusal.into_response());
         }
         let request = request.map(|body| Body::new(Limited::new(body, MAX_BODY)));
         next.run(request).await

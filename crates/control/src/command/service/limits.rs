@@ -14,14 +14,20 @@ use crate::state::State;
 /// The name of a quantity, its maximum, and its value for a spec in a cluster of so many nodes.
 type Limit = (&'static str, u64, fn(&ServiceSpec, u64) -> u64);
 
+const AUTOMATIC_PORTS: u64 = 2768;
+
 const OF_SERVICE: [Limit; 6] = [
     ("networks", 64, |it, _| it.task.networks.len() as u64),
     ("aliases", 256, |it, _| aliases(it)),
     ("published ports", 32_768, |it, _| ports(it)),
-    ("ports that are chosen automatically", 2768, |it, _| {
-        let ports = it.endpoint.ports.iter();
-        ports.filter(|it| it.published.is_none()).count() as u64
-    }),
+    (
+        "ports that are chosen automatically",
+        AUTOMATIC_PORTS,
+        |it, _| {
+            let ports = it.endpoint.ports.iter();
+            ports.filter(|it| it.published.is_none()).count() as u64
+        },
+    ),
     ("KiB in the specification of a task", 4096, |it, _| {
         task_bytes(it).div_ceil(1 << 10)
     }),
@@ -86,6 +92,42 @@ pub(super) fn check(state: &State, id: Id, spec: &ServiceSpec) -> Result<(), Com
                 owner,
                 limit,
                 what,
+                wanted,
+            });
+        }
+    }
+    check_automatic_ports(state, id, spec)
+}
+
+/// The services of a cluster share the range of automatic ports. Stated ports in it count, too, and once each.
+fn check_automatic_ports(state: &State, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
+    let automatic = |spec: &ServiceSpec, protocol| {
+        let ports = spec.endpoint.ports.iter();
+        ports
+            .filter(|port| port.published.is_none() && port.protocol == protocol)
+            .count()
+    };
+    let before = state.get::<Service>(id);
+    let protocols = spec.endpoint.ports.iter().map(|port| port.protocol);
+    for protocol in protocols.collect::<BTreeSet<_>>() {
+        if automatic(spec, protocol) <= before.map_or(0, |before| automatic(&before.spec, protocol))
+        {
+            continue;
+        }
+        let (mut chosen, mut stated) = (0, BTreeSet::new());
+        let others = state.all::<Service>().filter(|other| other.id != id);
+        for spec in others.map(|other| &other.spec).chain([spec]) {
+            chosen += automatic(spec, protocol);
+            let ports = spec.endpoint.ports.iter();
+            let ports = ports.filter(|port| port.protocol == protocol);
+            stated.extend(ports.filter_map(|port| Some(port.published?.get())));
+        }
+        let wanted = (chosen + stated.range(30_000..=32_767).count()) as u64;
+        if wanted > AUTOMATIC_PORTS {
+            return Err(CommandError::Limit {
+                owner: "a cluster",
+                limit: AUTOMATIC_PORTS,
+                what: "ports of one protocol from 30000 to 32767, the range of automatic ones",
                 wanted,
             });
         }

@@ -96,3 +96,26 @@ fn a_service_beyond_a_limit_is_refused_and_a_stored_one_can_shrink() {
         assert_eq!(updated.is_ok(), is_accepted, "{updated:?}");
     }
 }
+
+#[test]
+fn the_automatic_ports_of_all_services_share_their_range() {
+    let mut lab = lab(1);
+    let mut create = |spec| lab.command(|draft| command::create_service(draft, spec));
+    let automatic = |name, protocol| {
+        let mut spec = publishing(name, 0, 80..81);
+        (
+            spec.endpoint.ports[0].published,
+            spec.endpoint.ports[0].protocol,
+        ) = (None, protocol);
+        spec
+    };
+    create(publishing("stated", 0, 29_990..32_767)).unwrap();
+    create(automatic("last", model::Protocol::Tcp)).unwrap();
+    create(automatic("udp", model::Protocol::Udp)).unwrap();
+    let refusal = create(automatic("more", model::Protocol::Tcp)).unwrap_err();
+    let text = refusal.to_string();
+    assert!(
+        text.contains("at most 2768 ports") && text.ends_with("not 2769"),
+        "{text}"
+    );
+}
