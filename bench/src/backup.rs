@@ -150,7 +150,9 @@ fn schedules() -> Result<Vec<Row>> {
     for number in 0..SCHEDULES {
         netctl(
             &lab,
-            &format!("service create --detach --name job{number} --schedule @yearly true"),
+            &format!(
+                "service create --on-host --detach --name job{number} --schedule @yearly true"
+            ),
         )?;
     }
     let with = idle()?;

@@ -74,7 +74,12 @@ fn with_netd(lab: &Lab) -> Result<Vec<Path>> {
         let place = ["--network", "bench", "--constraint", "node.hostname==n2"];
         lab.netctl(
             "n1",
-            &[&["service", "create", "--name", name][..], &place, rest].concat(),
+            &[
+                &["service", "create", "--on-host", "--name", name][..],
+                &place,
+                rest,
+            ]
+            .concat(),
         )
     };
     let rules = |service| {

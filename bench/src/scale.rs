@@ -230,7 +230,12 @@ impl Cluster {
 
     /// Creates a service on the worker.
     fn create_local(&self, options: &str, command: &[&str]) -> Result<()> {
-        let mut words = vec!["service", "create", "--constraint=node.hostname==n2"];
+        let mut words = vec![
+            "service",
+            "create",
+            "--on-host",
+            "--constraint=node.hostname==n2",
+        ];
         words.extend(options.split(' ').chain(command.iter().copied()));
         self.lab.netctl("n1", &words).map(drop)
     }

@@ -86,7 +86,7 @@ impl Lab {
         args.extend(["--publish", "8080:8080", "--env", "TASK={{.Task.Name}}"]);
         args.extend(["--env", "NODE={{.Node.Hostname}}"]);
         args.extend(more);
-        args.extend([&server, "serve"]);
+        args.extend(["--on-host", &server, "serve"]);
         self.netctl("n1", &args).map(drop)
     }
 

@@ -36,7 +36,7 @@ prints '*n3 is ready, as a worker*' add ssh://root@n{2,3}
 installs n3
 
 refuses 'it is not node n2' "$PROGRAMS/netctl" "${host[@]}" cluster upgrade --ssh ssh://root@n1 v2/*
-netctl service create --detach --name short --constraint node.hostname==none true >/dev/null
+netctl service create --on-host --detach --name short --constraint node.hostname==none true >/dev/null
 eventually refuses 'service short lacks tasks' upgrade --timeout 1s v2/*
 installs ''
 netctl service rm short >/dev/null

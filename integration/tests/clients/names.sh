@@ -10,6 +10,6 @@ done
 create last --publish 8000:8080 --constraint node.hostname==n2 web:1
 eventually page 8000
 for network in a b c; do
-    netctl service create --name early-$network --constraint node.hostname==n1 --mode replicated-job --replicas 6 \
+    netctl service create --on-host --name early-$network --constraint node.hostname==n1 --mode replicated-job --replicas 6 \
         --restart-condition none --network $network -- getent ahostsv4 far-$network >&2
 done

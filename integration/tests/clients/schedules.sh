@@ -1,11 +1,15 @@
 # Scheduled jobs and rebalancing, with netctl and the docker command line.
 source "$(dirname "$0")/prelude.sh"
 
-refuses 'never matches' netctl service create --name bad --schedule '0 0 30 2 *' true
-refuses 'a step is longer' netctl service create --name bad --schedule '*/90 * * * *' true
-refuses 'is ambiguous' netctl service create --name bad --schedule '0 0 */2 * 1' true
-refuses 'unknown time zone' netctl service create --name bad --schedule @daily --timezone Mars/Olympus true
+refuses 'never matches' netctl service create --on-host --name bad --schedule '0 0 30 2 *' true
+refuses 'a step is longer' netctl service create --on-host --name bad --schedule '*/90 * * * *' true
+refuses 'is ambiguous' netctl service create --on-host --name bad --schedule '0 0 */2 * 1' true
+refuses 'unknown time zone' netctl service create --on-host --name bad --schedule @daily --timezone Mars/Olympus true
 refuses 'only a job' create bad --label netd.schedule=@daily web:1
+
+# Docker's client does not wait for the first run.
+timeout 30 docker service create --quiet --name idle --mode replicated-job --label netd.schedule=manual web:1 true >&2
+docker service rm idle >&2
 
 deploy() {
     echo "services: {job: {image: 'web:1', command: [sh, -c, 'exit $1'], labels: [netd.schedule=0 0 29 2 *]}}" >compose.yaml

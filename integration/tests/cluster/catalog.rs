@@ -116,7 +116,7 @@ fn containers_are_listed(lab: &Lab, api: &Api) -> Result<()> {
 fn a_task_is_critical_before_it_stops(lab: &Lab, api: &Api) -> Result<()> {
     const DELAY: Duration = Duration::from_secs(3);
     let create = format!(
-        "netctl service create --name edge --publish mode=host,published=8081,target=8080 \
+        "netctl service create --on-host --name edge --publish mode=host,published=8081,target=8080 \
          --constraint node.hostname==n2 --label netd.deregister-delay=3s -e TASK=edge -e NODE=n2 {} serve",
         binaries::find("netd-lab")?.display()
     );
@@ -199,7 +199,7 @@ fn waiting_is_bounded(lab: &Lab, api: &Api) -> Result<()> {
     api.until(&format!("{target}&wait=1ms"), |it| *it == json!([]))?;
     run_in(
         lab,
-        "netctl service create --detach --name late --publish 8083:80 sleep 600",
+        "netctl service create --on-host --detach --name late --publish 8083:80 sleep 600",
     )?;
     for mut reader in waiting {
         let answer = reader.receive()?;

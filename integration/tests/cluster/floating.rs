@@ -283,7 +283,7 @@ fn a_client_that_only_listens_outlasts_three_holders() -> Result<()> {
     let (both, mut events) = (lab.underlay().host(50), tempfile::NamedTempFile::new()?);
     writeln!(events, "first")?;
     run_in(&lab, &format!(
-        "netctl service create --name feed --constraint node.hostname==n1 --publish {PORT}:{PORT} --stop-grace-period 1s -- \
+        "netctl service create --on-host --name feed --constraint node.hostname==n1 --publish {PORT}:{PORT} --stop-grace-period 1s -- \
             busybox nc -ll -p {PORT} -e tail -f {}
         for address in {} {}; do netctl address create $address; netctl address move $address n4; done",
         events.path().display(), both[0], both[1]))?;
@@ -338,7 +338,7 @@ fn an_address_stays_with_the_stronger_side() -> Result<()> {
     })?;
     let both = lab.underlay().host(50);
     let run = |script: &str| run_in(&lab, &format!("V4={} V6={}; {script}", both[0], both[1]));
-    run("netctl service create --name web --mode global --publish 8080:80 sleep 600
+    run("netctl service create --on-host --name web --mode global --publish 8080:80 sleep 600
         for address in $V4 $V6; do
             netctl address create $address --constraint node.hostname!=n2; netctl address move $address n1
         done")?;

@@ -47,7 +47,7 @@ fn host_commands_cannot_use_a_socket_that_they_see() -> Result<()> {
         r#"
         ask='curl -s --unix-socket {socket} http://netd/_ping'
         $ask
-        netctl service create --name job --mode replicated-job sh -c "test -S {socket} && ($ask || echo refused)" >/dev/null
+        netctl service create --on-host --name job --mode replicated-job sh -c "test -S {socket} && ($ask || echo refused)" >/dev/null
         netctl service logs job
         "#
     );

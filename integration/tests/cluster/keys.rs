@@ -210,7 +210,15 @@ fn external_ca_signs_certificates_after_rotation() -> Result<()> {
     );
     lab.netctl(
         "n2",
-        &["service", "create", "--name", "idle", "sleep", "60"],
+        &[
+            "service",
+            "create",
+            "--on-host",
+            "--name",
+            "idle",
+            "sleep",
+            "60",
+        ],
     )?;
     let shown = data_dir(&lab, "n3")?.join("cluster/certificates/swarm-node.crt");
     let shown = fs::read_to_string(shown)?;

@@ -24,7 +24,7 @@ fn every_manager_shows_logs_of_running_and_ended_tasks() -> Result<()> {
         ..Spec::new(&Spec::unique_name("output"), 3)
     })?;
     let create = |name: &str, more: &[&str]| {
-        let start = ["service", "create", "--name", name];
+        let start = ["service", "create", "--on-host", "--name", name];
         let command = ["sh", "-c", SCRIPT, name];
         lab.netctl("n1", &[&start, more, &command].concat())
     };
@@ -113,7 +113,7 @@ fn followed_logs_continue_after_a_restart_of_netd() -> Result<()> {
         ..Spec::new(&Spec::unique_name("readon"), 2)
     })?;
     let count = "n=0; while :; do n=$((n+1)); echo $n; sleep 0.05; done";
-    let create = ["service", "create", "--name", "count"];
+    let create = ["service", "create", "--on-host", "--name", "count"];
     let place = ["--constraint", "node.hostname==n2", "sh", "-c", count];
     lab.netctl("n1", &[&create[..], &place].concat())?;
     let (following, shown) = follow(&lab, "count")?;

@@ -52,7 +52,7 @@ fn connections_to_a_lost_task_are_reset_once_another_runs() -> Result<()> {
     all_answer(&lab)?;
     lab.netctl("n1", &["node", "update", "--label-add=agent=yes", "n2"])?;
     let server = binaries::find("netd-lab")?.display().to_string();
-    let create = "service create --name=agent --mode=global --constraint=node.labels.agent==yes --publish=8081:8080 \
+    let create = "service create --on-host --name=agent --mode=global --constraint=node.labels.agent==yes --publish=8081:8080 \
                   --env=TASK=agent --env=NODE=any";
     lab.netctl(
         "n1",
@@ -154,7 +154,7 @@ fn a_node_that_gossips_without_a_session_yields_the_port_of_a_removed_service() 
     let create = |options: &str| {
         lab.netctl(
             "n1",
-            &Vec::from_iter(format!("service create {options} sleep 600").split(' ')),
+            &Vec::from_iter(format!("service create --on-host {options} sleep 600").split(' ')),
         )
     };
     create("--name=pinned --constraint=node.hostname==n2 --publish=8081:8080")?;
@@ -222,7 +222,7 @@ fn restrict_and_drain(name: &str, after_loss: fn(&mut Lab) -> Result<()>) -> Res
     let run = |lab: &Lab, line: &str| super::run_script(lab, "n1", &format!("netctl {line} 2>&1"));
     run(
         &lab,
-        "service create --name=db --mode=global --publish=8080:8080 sleep 600",
+        "service create --on-host --name=db --mode=global --publish=8080:8080 sleep 600",
     )?;
     let has = |lab: &Lab, list, text| run(lab, list).is_ok_and(|it| it.contains(text));
     wait::until(REPLACED, "n1 knows both tasks", || {
@@ -311,10 +311,9 @@ fn tasks_of_a_node_that_misses_the_restart_of_all_serve_until_they_are_removed()
         ..Spec::new(&Spec::unique_name("unheard"), 3)
     })?;
     lab.serve_web(1, &["--constraint=node.hostname==n2"])?;
-    let create = "service create --name=old --mode=global --constraint=node.hostname==n2 --publish=8081:8080 sleep 600";
+    let create = "service create --on-host --name=old --mode=global --constraint=node.hostname==n2 --publish=8081:8080 sleep 600";
     lab.netctl("n1", &Vec::from_iter(create.split(' ')))?;
-    let create =
-        "service create --name=near --constraint=node.hostname==n1 --publish=8082:8080 sleep 600";
+    let create = "service create --on-host --name=near --constraint=node.hostname==n1 --publish=8082:8080 sleep 600";
     lab.netctl("n1", &Vec::from_iter(create.split(' ')))?;
     for _ in 0..3 {
         lab.netctl(

@@ -93,7 +93,7 @@ fn start() -> Result<Lab> {
 fn create_web(lab: &Lab) -> Result<()> {
     let server = binaries::find("netd-lab")?.display().to_string();
     let create = |name: &str, more: &[&str]| {
-        let start = ["service", "create", "--name", name];
+        let start = ["service", "create", "--on-host", "--name", name];
         lab.netctl("n1", &[&start, more, &[&server, "serve"]].concat())
     };
     let refused = create("clash", &["--publish=8600:53/udp"]).err();
@@ -275,7 +275,7 @@ fn outputs_outlive_netd(lab: &mut Lab) -> Result<()> {
 /// A second service, whose delay outlasts the test.
 fn a_delayed_task_serves_but_is_not_live(lab: &Lab, token: &str) -> Result<()> {
     let server = binaries::find("netd-lab")?.display().to_string();
-    let line = "service create --name slow --publish published=8081,target=8080,mode=host \
+    let line = "service create --on-host --name slow --publish published=8081,target=8080,mode=host \
         --constraint node.hostname==n2 --label netd.deregister-delay=45s --env TASK=slow --env NODE=n2";
     let args: Vec<_> = line.split(' ').chain([server.as_str(), "serve"]).collect();
     lab.netctl("n1", &args)?;

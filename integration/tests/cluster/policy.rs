@@ -199,7 +199,7 @@ fn a_node_that_begins_an_audit_late_is_a_gap() -> Result<()> {
     })?;
     run_in(
         &lab,
-        "netctl service create --name agent --mode global sleep 600",
+        "netctl service create --on-host --name agent --mode global sleep 600",
     )?;
     lab.kill("n2")?;
     run_in(

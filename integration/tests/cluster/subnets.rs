@@ -116,6 +116,7 @@ fn cluster_avoids_local_subnets_and_can_change_its_own() -> Result<()> {
     let service = [
         "service",
         "create",
+        "--on-host",
         "--name",
         "web",
         "--mode",

@@ -57,7 +57,13 @@ fn cluster_of_the_first_release_opens_complete() -> Result<()> {
     let then = serde_json::from_slice(&fs::read(recorded("config.json"))?)?;
     ensure!(contains(&inspect("config", "app.conf")?, &then));
     let reader = [
-        "service", "create", "--name", "reader", "--secret", "dbpass",
+        "service",
+        "create",
+        "--on-host",
+        "--name",
+        "reader",
+        "--secret",
+        "dbpass",
     ];
     let command = ["sh", "-c", "cat /run/secrets/dbpass; exec sleep 1000"];
     lab.netctl("n1", &[&reader[..], &command].concat())?;

@@ -268,7 +268,7 @@ impl Detach {
 pub(crate) enum ServiceVerb {
     #[command(flatten)]
     Known(Verbs<NoFilter>),
-    /// Create a service from an image or a host command
+    /// Create a service from an image (--image) or a program of the host (--on-host)
     Create(Box<service::Create>),
     /// Update a service, and replace its tasks if necessary
     Update(Box<service::Update>),

@@ -24,10 +24,14 @@ use settings::Settings;
 
 /// Options of `service create`.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("root").args(["image", "on_host"]).required(true))]
 pub(crate) struct Create {
     /// Service name, unique in the cluster; must be a valid DNS label
     #[arg(long)]
     name: String,
+    /// Run COMMAND as a program of each node, on the node's own file system, instead of an image
+    #[arg(long, requires = "command")]
+    on_host: bool,
     /// Service mode; global runs one task per node, and jobs run their tasks to completion
     #[arg(long, value_name = "WORD", default_value = "replicated")]
     #[arg(default_value_if("schedule", clap::builder::ArgPredicate::IsPresent, "replicated-job"))]
@@ -86,11 +90,7 @@ pub(crate) struct Create {
     #[command(flatten)]
     pub(crate) detach: Detach,
     /// Task command and arguments [default with --image: from the image]
-    #[arg(
-        required_unless_present = "image",
-        trailing_var_arg = true,
-        value_name = "COMMAND"
-    )]
+    #[arg(trailing_var_arg = true, value_name = "COMMAND")]
     command: Vec<String>,
 }
 

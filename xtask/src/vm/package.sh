@@ -24,9 +24,9 @@ cluster_is_created() {
 }
 
 memory_of_tasks_is_limited() {
-    timeout 300 netctl service create --name limited --limit-memory 32m --limit-cpu 0.5 sleep infinity
+    timeout 300 netctl service create --on-host --name limited --limit-memory 32m --limit-cpu 0.5 sleep infinity
     limits_hold_for 1
-    netctl service create --name greedy --limit-memory 32m --restart-condition none --detach \
+    netctl service create --on-host --name greedy --limit-memory 32m --restart-condition none --detach \
         tail /dev/zero
     soon is_out_of_memory greedy
 }

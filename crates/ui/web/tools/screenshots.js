@@ -43,6 +43,7 @@ await netctl(
   "service",
   "create",
   "--name=report",
+  "--on-host",
   "--schedule=30 2 * * *",
   "sh",
   "-c",

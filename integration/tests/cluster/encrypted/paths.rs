@@ -123,7 +123,7 @@ fn encrypted_network_fails_closed_says_why_and_recovers() -> Result<()> {
         not {ping}
         says 'allow UDP port 51820' doctor
         soon says 'n3 .*cannot encrypt.*in use' node ls
-        netctl service create --detach --name far --network app --constraint node.hostname==n3 sleep 1000
+        netctl service create --on-host --detach --name far --network app --constraint node.hostname==n3 sleep 1000
         soon says 'encrypted networks not supported on 1 node' service ps --no-trunc far
         "#
     );

@@ -70,7 +70,7 @@ fn a_link_local_router_is_a_witness_and_a_returning_node_keeps_its_own_address()
 fn a_new_interface_opens_no_private_port_and_one_from_before_the_address_counts() -> Result<()> {
     run(
         "plugged",
-        "on_host() { netctl service create --name $1 --constraint node.hostname==$2 --publish published=$3,target=80,mode=host sleep 600; }
+        "on_host() { netctl service create --on-host --name $1 --constraint node.hostname==$2 --publish published=$3,target=80,mode=host sleep 600; }
         on_host web n2 80; on_host admin n3 81; plug 1; plug 2
         for it in 198.51.100.50 '203.0.113.50 --interface pub'; do
             netctl address create $it 2>warned; grep 'does not reach the ports of admin in' warned

@@ -55,8 +55,8 @@ fn an_address_goes_to_the_end_of_a_broken_path_that_has_the_backends() -> Result
         &lab,
         &format!(
             "V4={}
-        netctl service create --name proxy --mode global --publish published=443,target=80,mode=host sleep 600
-        netctl service create --name app --constraint node.hostname==n2 --publish 8080:80 sleep 600
+        netctl service create --on-host --name proxy --mode global --publish published=443,target=80,mode=host sleep 600
+        netctl service create --on-host --name app --constraint node.hostname==n2 --publish 8080:80 sleep 600
         netctl address create $V4 --constraint node.hostname!=n3; netctl address move $V4 n1",
             address[0],
         ),
@@ -81,7 +81,7 @@ fn a_majority_without_tasks_leaves_an_address_to_the_other_side() -> Result<()> 
         &lab,
         &format!(
             r#"V4={}; nft() {{ ip netns exec {} nft "$@"; }}
-        netctl service create --name app --constraint node.hostname==n2 --publish 8080:80 sleep 600
+        netctl service create --on-host --name app --constraint node.hostname==n2 --publish 8080:80 sleep 600
         netctl address create $V4; netctl address move $V4 n1; netctl address create 203.0.113.50 --mode all
         nft "table ip cut {{ chain in {{ type filter hook input priority 0; ip saddr $NODE icmp type echo-request counter; }}; }}"
         pinged() {{ nft list table ip cut | grep 'packets [1-9]'; }}
@@ -110,7 +110,7 @@ fn a_half_without_tasks_takes_no_address() -> Result<()> {
     // The partition drops neighbour discovery, too.
     let address = lab.underlay().host(50)[1];
     let script = format!(
-        "netctl service create --name app --constraint node.hostname==n1 --publish 8080:80 sleep 600
+        "netctl service create --on-host --name app --constraint node.hostname==n1 --publish 8080:80 sleep 600
         netctl address create {address}; netctl address move {address} n1"
     );
     run_in(&lab, &script)?;
@@ -143,7 +143,7 @@ fn a_majority_without_tasks_draws_no_clients_from_a_holder() -> Result<()> {
         );
         run_in(&lab, &format!("{prelude}; {script}"))
     };
-    run("netctl service create --name app --constraint node.hostname==n3 --publish 8080:80 sleep 600
+    run("netctl service create --on-host --name app --constraint node.hostname==n3 --publish 8080:80 sleep 600
         netctl address create $V6 --constraint node.hostname!=n2; netctl address move $V6 n3
         ip netns exec $CLIENT ping -c 1 -w 10 $V6; known | grep : >holder")?;
     for node in ["n1", "n2"] {
@@ -152,7 +152,7 @@ fn a_majority_without_tasks_draws_no_clients_from_a_holder() -> Result<()> {
     wait_holders(&lab, &address, &["n1", "n3"])?;
     run(
         r#"for _ in $(seq 15); do test "$(known)" = "$(cat holder)"; sleep 0.2; done
-        netctl service create --detach --name other --constraint node.hostname==n1 --publish 8081:80 sleep 600
+        netctl service create --on-host --detach --name other --constraint node.hostname==n1 --publish 8081:80 sleep 600
         has_moved() { test "$(known)" != "$(cat holder)"; }; soon has_moved"#,
     )?;
     lab.down()

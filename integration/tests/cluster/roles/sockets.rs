@@ -37,7 +37,7 @@ fn traefik_on_a_worker_discovers_services_through_restarts() -> Result<()> {
     let script = r#"
         fails 'only value is .discover' docker service create -d --label netd.api=admin web:1
         fails 'only value is .discover' docker service create -d --container-label netd.api= web:1
-        fails 'with an image' netctl service create --name host --label netd.api=discover -- true
+        fails 'with an image' netctl service create --on-host --name host --label netd.api=discover -- true
         worker load -q -i traefik.tar; docker network create -d overlay app
         docker service create -d --name web --stop-signal KILL --network app --constraint node.role==manager -e A=spec-env \
             --label 'traefik.http.routers.web.rule=Host(`web.test`)' --label traefik.http.services.web.loadbalancer.server.port=8080 web:1

@@ -16,7 +16,12 @@ fn read(line: &str) -> Result<Line, clap::Error> {
 }
 
 fn created(line: &str) -> ServiceSpec {
-    match read(&format!("create --name web {line}")).unwrap() {
+    let on_host = if line.contains("--image") {
+        ""
+    } else {
+        " --on-host"
+    };
+    match read(&format!("create --name web{on_host} {line}")).unwrap() {
         Line::Create(create) => create.spec(),
         Line::Update(update) => panic!("{update:?}"),
     }
@@ -126,14 +131,14 @@ fn a_port_that_is_published_again_changes_only_in_the_stated_options() {
 
 #[test]
 fn a_word_that_means_nothing_is_refused_with_those_that_do() {
-    let error = read("create --name web --update-order sideways x").unwrap_err();
+    let error = read("create --name web --on-host --update-order sideways x").unwrap_err();
     let text = error.to_string();
     assert!(
         text.contains("expected one of stop-first, start-first"),
         "{text}"
     );
     assert!(read("create --name web").is_err());
-    assert!(read("create serve").is_err());
+    assert!(read("create --on-host serve").is_err());
 }
 
 #[test]
@@ -166,4 +171,19 @@ fn options_without_effect_are_reported() {
     assert_eq!(warnings.len(), 4);
     assert_eq!(warnings[1], "--env-rm A: the service has no such entry");
     assert_eq!(spec, created("--mode global serve"));
+}
+
+#[test]
+fn a_service_has_either_an_image_or_a_program_of_the_host() {
+    for (rest, named) in [
+        ("busybox sh", ["--image", "--on-host"]),
+        ("busybox --on-host", ["--image", "--on-host"]),
+        ("--on-host --image busybox sh", ["--image", "--on-host"]),
+        ("--on-host", ["required", "<COMMAND>"]),
+    ] {
+        let error = read(&format!("create --name web {rest}")).unwrap_err();
+        let text = error.to_string();
+        let (reason, _) = text.split_once("Usage").unwrap();
+        assert!(named.iter().all(|word| reason.contains(word)), "{text}");
+    }
 }

@@ -6,7 +6,7 @@ use super::*;
 async fn an_order_is_answered_with_what_it_was_about() {
     let netd = Netd::start();
     let cases = [
-        ("service create -d --name web -- serve", "fresh\n"),
+        ("service create --on-host -d --name web -- serve", "fresh\n"),
         ("service update --detach web --replicas 2", "fresh\n"),
         ("service rollback --detach=true web", "fresh\n"),
         ("service scale -d web=5", "web scaled to 5\n"),
