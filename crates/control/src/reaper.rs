@@ -134,6 +134,9 @@ fn is_under_way(task: &Task) -> bool {
 }
 
 /// Removes the oldest tasks of a slot, but never the last one: it determines whether the slot is filled again.
+///
+/// A slot keeps its newest `limit` tasks, and its newest `limit - 1` failed ones however old they are: as many as a crash
+/// loop leaves beside the present task. So only later failures displace the log of a failure.
 fn cut_history(draft: &mut Draft, service: Id, slot: Slot) {
     let mut tasks: Vec<Arc<Task>> = draft.tasks_in(service, slot).cloned().collect();
     if tasks.len() < 2 {
@@ -147,6 +150,10 @@ fn cut_history(draft: &mut Draft, service: Id, slot: Slot) {
     let counts = |task: &Task| task.update.is_some() && task.update == generation;
     let surplus = tasks.len().saturating_sub(limit);
     tasks.sort_unstable_by_key(|task| task.age());
+    // Rejected tasks have no output, and a deploy of a missing image makes many.
+    let failed = tasks.iter().rev();
+    let failed = failed.filter(|task| task.status.state == TaskState::Failed);
+    let failed = BTreeSet::from_iter(failed.take(limit.saturating_sub(1)).map(|task| task.id));
     // The restart delay of a prepared task counts from the end of the one before it.
     if tasks.pop().is_some_and(|it| it.desired == TaskState::Ready) {
         tasks.pop();
@@ -158,12 +165,14 @@ fn cut_history(draft: &mut Draft, service: Id, slot: Slot) {
         .filter(|task| !is_only_trace(draft, task) && !ends_now(draft, task))
         .partition(|task| task.status.state == TaskState::Orphaned);
     let surplus = surplus.saturating_sub(lost.len());
-    for task in lost.iter().chain(tasks.iter().take(surplus)) {
+    let oldest = tasks.iter().take(surplus);
+    let oldest = oldest.filter(|task| !failed.contains(&task.id));
+    for task in lost.iter().chain(oldest) {
         draft.remove::<Task>(task.id);
     }
 }
 
-/// Maximum number of tasks kept of a slot; `None` for all.
+/// Number of the newest tasks that a slot keeps; `None` for all.
 fn limit(draft: &Draft, service: Id) -> Option<usize> {
     let service = draft.get::<Service>(service)?;
     let attempts = usize::try_from(service.spec.task.restart.max_attempts).ok()?;
@@ -230,10 +239,51 @@ mod tests {
     }
 
     #[test]
+    fn only_later_failures_displace_a_failed_task() {
+        // Failed, replaced in order, rejected and complete tasks, and the one that runs.
+        for (limit, attempts, tasks, expected) in [
+            (5, 0, "Fsssssssr", "F...ssssr"),
+            (5, 0, "sFsFsssssr", ".F.F.ssssr"),
+            (3, 0, "FFFsssr", ".FF.ssr"),
+            (3, 0, "FssFFr", "...FFr"),
+            (3, 0, "FssFsr", "F..Fsr"),
+            (3, 0, "FFFF", ".FFF"),
+            (3, 0, "FjjjjR", "F..jjR"),
+            (3, 0, "cFcccc", ".F.ccc"),
+            (2, 0, "FFssr", ".F.sr"),
+            (1, 0, "Fsr", "..r"),
+            (0, 0, "Fsr", "..r"),
+            (0, 2, "FFFsssr", ".FF.ssr"),
+        ] {
+            let states = tasks.chars().map(|letter| match letter {
+                'F' => ENDED,
+                's' => (TaskState::Shutdown, TaskState::Shutdown),
+                'j' => (TaskState::Shutdown, TaskState::Rejected),
+                'c' => (TaskState::Complete, TaskState::Complete),
+                'R' => (TaskState::Ready, TaskState::Ready),
+                _ => CURRENT,
+            });
+            let mut world = world(&Vec::from_iter(states));
+            world.decide(|draft| {
+                draft.change(cluster().id, |cluster: &mut crate::Cluster| {
+                    cluster.spec.task_history = limit;
+                });
+                draft.change(WEB, |service: &mut Service| {
+                    service.spec.task.restart.max_attempts = attempts;
+                });
+            });
+            let left = reap(&mut world);
+            let shown = (1..).zip(tasks.chars());
+            let shown = shown.map(|(id, letter)| if left.contains(&id) { letter } else { '.' });
+            assert_eq!(String::from_iter(shown), expected, "limit {limit}");
+        }
+    }
+
+    #[test]
     fn what_still_runs_is_kept_however_old() {
         let stopping = (TaskState::Shutdown, TaskState::Running);
         let mut world = world(&[stopping, ENDED, ENDED, ENDED, ENDED, ENDED, CURRENT]);
-        assert_eq!(reap(&mut world), [1, 4, 5, 6, 7]);
+        assert_eq!(reap(&mut world), [1, 3, 4, 5, 6, 7]);
     }
 
     #[test]

@@ -200,7 +200,7 @@ impl From<Place> for NodePlace {
 /// Mutable cluster-wide settings.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Common {
-    /// Ended tasks to keep per slot; negative keeps all [default: 5]
+    /// Ended tasks to keep per slot, besides the last failed ones; negative keeps all [default: 5]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     task_history_limit: Option<i64>,
     /// Validity period of node certificates, such as 720h; at least 1h [default: 2160h]

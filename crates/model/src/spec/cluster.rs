@@ -20,7 +20,7 @@ const LONGEST_PREFIX: u8 = 29;
 pub struct ClusterSpec {
     /// Notes about it.
     pub labels: Labels,
-    /// How many ended tasks of each slot are kept to be looked at; below 0 all.
+    /// How many ended tasks of each slot are kept to be looked at, besides earlier failed ones; below 0 all.
     pub task_history: i64,
     /// A node is down after three such periods of silence.
     pub heartbeat: Duration,
