@@ -46,6 +46,7 @@ mod restrictions;
 mod rewind;
 mod roles;
 mod runs;
+mod saved_specs;
 mod schedule;
 mod scheduler;
 mod state;
