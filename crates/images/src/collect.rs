@@ -29,7 +29,7 @@ impl Store {
         // Others would have to wait for whatever this waits for.
         let _guard = usage.try_write().map_err(|_| Error::Busy)?;
         let _paused = self.pause_unpacking();
-        let named = self.index()?.manifests.into_iter().map(|it| it.digest);
+        let named = self.named()?.into_iter();
         let (mut blobs, mut layers) = (BTreeSet::new(), BTreeSet::new());
         for image in named.chain(used()?) {
             self.mark(&image, &mut blobs)?;

@@ -4,12 +4,13 @@
 //! |---|---|
 //! | `oci-layout`, `index.json`, `blobs/` | an OCI image layout: other tools can read it |
 //! | `layers/NAME` | an extracted layer; `NAME` is the beginning of the digest of its uncompressed content |
+//! | `kept.json` | the images that the node keeps for its cluster |
 //! | `layers/.new/`, `partial/` | what is not complete |
 //!
 //! A name appears in `index.json`, and a layer under its own name, after their files are on disk. So a crash leaves complete
 //! images only.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
@@ -18,8 +19,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rustix::fs::syncfs;
-use serde::Deserialize as _;
-use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, RwLock};
+use serde::{Deserialize as _, Serialize};
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, RwLock, watch};
 
 use crate::blob::BlobWriter;
 use crate::digest::Digest;
@@ -49,6 +50,8 @@ struct Inner {
     names: Mutex<()>,
     /// The entries of `index.json` that are not from a registry.
     loaded: Mutex<BTreeMap<String, Digest>>,
+    /// Signals each change of `index.json`.
+    name_changes: watch::Sender<()>,
     /// Locked while layers are extracted.
     unpacking: Mutex<()>,
     /// Blobs that are being downloaded.
@@ -123,6 +126,7 @@ impl Store {
             root: root.to_owned(),
             names: Mutex::default(),
             loaded: Mutex::default(),
+            name_changes: watch::Sender::default(),
             unpacking: Mutex::default(),
             busy: Mutex::default(),
             usage: Arc::default(),
@@ -143,6 +147,10 @@ impl Store {
         }
         store.note_loaded(&store.index()?);
         Ok(store)
+    }
+
+    pub(crate) fn root(&self) -> &Path {
+        &self.0.root
     }
 
     fn blobs(&self) -> PathBuf {
@@ -349,6 +357,28 @@ impl Store {
         loaded.get(&name.to_string()).cloned()
     }
 
+    /// The full names and the digests of all [`loaded`](Self::loaded) images.
+    #[must_use]
+    pub fn all_loaded(&self) -> BTreeMap<String, Digest> {
+        let loaded = self.0.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        loaded.clone()
+    }
+
+    /// The digests of all images with a name.
+    ///
+    /// # Errors
+    /// When the names cannot be read.
+    pub fn named(&self) -> Result<BTreeSet<Digest>, Error> {
+        let entries = self.index()?.manifests.into_iter();
+        Ok(entries.map(|entry| entry.digest).collect())
+    }
+
+    /// Signals each later change of the names.
+    #[must_use]
+    pub fn name_changes(&self) -> watch::Receiver<()> {
+        self.0.name_changes.subscribe()
+    }
+
     fn note_loaded(&self, index: &Index) {
         let entries = index
             .manifests
@@ -437,15 +467,21 @@ impl Store {
         let _guard = self.0.names.lock().unwrap_or_else(PoisonError::into_inner);
         let mut index = self.index()?;
         change(&mut index.manifests);
-        let path = self.0.root.join("index.json");
+        self.replace_file("index.json", &index)?;
+        self.note_loaded(&index);
+        self.0.name_changes.send_replace(());
+        Ok(())
+    }
+
+    /// Replaces a JSON file of the store at once.
+    pub(crate) fn replace_file(&self, name: &str, content: &impl Serialize) -> Result<(), Error> {
+        let path = self.0.root.join(name);
         let new = path.with_extension("new");
-        let written = serde_json::to_vec(&index).map_err(Into::into);
+        let written = serde_json::to_vec(content).map_err(Into::into);
         let written = written.and_then(|text| fs::write(&new, text));
         let written = written.and_then(|()| File::open(&new)?.sync_all());
         let written = written.and_then(|()| fs::rename(&new, &path));
-        written.map_err(Error::file(&path))?;
-        self.note_loaded(&index);
-        Ok(())
+        written.map_err(Error::file(&path))
     }
 }
 

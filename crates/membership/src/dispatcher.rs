@@ -26,6 +26,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::{debug, warn};
 
+use super::image_copies::{Coordinator, Reporter};
 use super::state_dir::StateDir;
 pub(super) use notifier::Notifier;
 
@@ -40,7 +41,7 @@ const KEY_DELAY: Duration = Duration::from_millis(1);
 /// one.
 pub(super) async fn attend(
     (manager, dir): (&Manager, &StateDir),
-    notifier: &Notifier,
+    (notifier, copies): (&Notifier, &Coordinator),
     (node, origin): (Id, Origin),
     session: Session<FromManager, FromNode>,
     (mut logs, mut blobs, mut tunnels): (
@@ -53,6 +54,7 @@ pub(super) async fn attend(
         sender,
         mut receiver,
     } = session;
+    let (images, mut image_orders) = copies.register(node);
     let mut session = NodeSession {
         manager,
         node,
@@ -69,6 +71,7 @@ pub(super) async fn attend(
         kept_logs: None,
         containers: None,
         volumes: None,
+        images,
     };
     let mut leadership = manager.leadership();
     let mut changes = notifier.subscribe(node);
@@ -104,6 +107,10 @@ pub(super) async fn attend(
                 }
                 Some(request) = tunnels.recv() => {
                     session.sender.send(&FromManager::OpenTunnel(request)).await?;
+                }
+                Ok(()) = image_orders.changed() => {
+                    let order = image_orders.borrow_and_update().clone().unwrap_or_default();
+                    session.sender.send(&FromManager::KeepImages(order)).await?;
                 }
                 _ = leadership.changed() => break,
             }
@@ -141,6 +148,8 @@ struct NodeSession<'a> {
     containers: Option<Vec<StandaloneContainer>>,
     /// The names of its volumes, likewise.
     volumes: Option<BTreeSet<String>>,
+    /// Takes the reports about its images.
+    images: Reporter,
 }
 
 impl NodeSession<'_> {
@@ -161,6 +170,8 @@ impl NodeSession<'_> {
                 self.volumes = Some(names);
                 self.store_volumes().await;
             }
+            FromNode::Images(part) => self.images.add(part),
+            FromNode::EndOfImages => self.images.finish(),
             FromNode::Containers(containers) => {
                 self.containers = Some(containers);
                 self.store_containers().await;

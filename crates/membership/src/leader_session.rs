@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
 use super::NodeContext;
+use super::image_copies::{self, Holder};
 use super::leader_search::LeaderSearch;
 use super::standalone::ContainerReports;
 use super::state_dir::GossipSettings;
@@ -41,6 +42,8 @@ pub(super) struct LeaderSession {
     pub(super) updates: LeaderUpdates,
     /// Reads the logs of tasks.
     pub(super) executor: Executor,
+    /// Keeps images for the cluster.
+    pub(super) images: Holder,
 }
 
 /// The newest update of each kind that managers have sent.
@@ -245,6 +248,7 @@ impl LeaderSession {
         let (mut changes, mut attached) = (attachments.changes(), BTreeSet::new());
         let mut volume_names = super::volume_names::watch(self.context.containers.volume_store());
         let mut containers = ContainerReports::new(self.context.containers.clone());
+        let mut images = self.images.reports();
         loop {
             for wanted in attachments.requested() {
                 if attached.insert(wanted.task) {
@@ -286,6 +290,7 @@ impl LeaderSession {
                 all = containers.next() => {
                     sender.send(&FromNode::Containers(all)).await?;
                 }
+                Ok(()) = images.changed() => image_copies::send_report(&mut sender, &mut images).await?,
                 Ok(()) = self.manager.changed() => {}
                 Ok(()) = observed.changed() => {
                     observed.borrow_and_update();
@@ -354,6 +359,7 @@ impl LeaderSession {
                     warn!(%error, "remove old logs of tasks");
                 }
             }
+            FromManager::KeepImages(order) => self.images.keep(order),
             FromManager::SendLogs(request) => {
                 let (leader, tls) = (progress.search.present().to_owned(), self.tls.clone());
                 tokio::spawn(task_logs::send(leader, tls, request, self.executor.clone()));

@@ -17,6 +17,7 @@ mod dispatcher;
 mod encryption;
 mod error;
 mod events;
+mod image_copies;
 mod init;
 mod issuing;
 mod join;

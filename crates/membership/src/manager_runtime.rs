@@ -16,6 +16,7 @@ use tracing::info;
 
 use super::blobs::BlobBroker;
 use super::dispatcher::Notifier;
+use super::image_copies::Coordinator;
 use super::services::ManagerServices;
 use super::state_dir::{LocalNode, StateDir};
 use super::task_logs::LogBroker;
@@ -63,11 +64,13 @@ impl ManagerRuntime {
             notifier: Notifier::default(),
             logs: LogBroker::default(),
             blobs: BlobBroker::default(),
+            copies: Coordinator::default(),
             tunnels: TunnelBroker::default(),
             others: context.others.clone(),
             images: context.images.clone(),
         };
         tasks.spawn(services.notifier.clone().run(manager.clone()));
+        tasks.spawn(services.copies.clone().run(manager.clone()));
         tasks.spawn(rpc::serve(listener, node.tls.clone(), Arc::new(services)));
         tasks.spawn(roles::run(log.clone(), manager.clone()));
         tasks.spawn(keys::run(manager.clone(), dir.clone()));

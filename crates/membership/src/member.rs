@@ -23,6 +23,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep_until;
 use tracing::{error, warn};
 
+use super::image_copies::Holder;
 use super::leader_session::{LeaderSession, LeaderUpdates, SessionHandle, UpdateReceivers};
 use super::manager_runtime::ManagerRuntime;
 use super::state_dir::{LocalNode, StateDir};
@@ -108,6 +109,7 @@ impl Member {
             leaving,
             updates: updates.clone(),
             executor: executor.clone(),
+            images: Holder::start(context.images.clone()),
         };
         context.tls.send_replace(Some(node.tls.clone()));
         let (ending, requested) = watch::channel(None);

@@ -14,6 +14,7 @@ use rpc::{
 
 use super::blobs::BlobBroker;
 use super::dispatcher;
+use super::image_copies::Coordinator;
 use super::issuing::issue;
 use super::other_nodes::OtherNodes;
 use super::state_dir::StateDir;
@@ -35,6 +36,8 @@ pub(super) struct ManagerServices {
     pub(super) logs: LogBroker,
     /// Forwards images between nodes.
     pub(super) blobs: BlobBroker,
+    /// Chooses the nodes that keep images.
+    pub(super) copies: Coordinator,
     /// Connects managers with the API of nodes.
     pub(super) tunnels: TunnelBroker,
     /// The images of this node.
@@ -116,7 +119,7 @@ impl Services for ManagerServices {
         let requests = (logs, blobs, tunnels);
         dispatcher::attend(
             place,
-            &self.notifier,
+            (&self.notifier, &self.copies),
             (node.node, origin),
             session,
             requests,

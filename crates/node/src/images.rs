@@ -190,10 +190,7 @@ impl Images {
     /// Removes unused images of services if the disk is short of space.
     async fn make_room(&self) {
         let images = self.clone();
-        let making_room = blocking(move || {
-            let kept = || Ok(&images.used()? | &images.of_services());
-            images.store()?.make_room(kept)
-        });
+        let making_room = blocking(move || images.store()?.make_room(|| images.needed()));
         match making_room.await {
             Ok(removed) => {
                 for name in removed {
@@ -273,19 +270,35 @@ impl Images {
         self.store()?.copy(name, digest, self).await
     }
 
-    /// On a manager, the images of all services and of their previous versions: no registry may have them.
-    pub fn of_services(&self) -> BTreeSet<Digest> {
-        let state = self.manager.get().and_then(|it| it.0()).unwrap_or_default();
-        let services = state.all::<control::Service>();
-        let specs = services.flat_map(|it| [&it.spec].into_iter().chain(it.previous.as_deref()));
-        let revisions = state
-            .all::<control::StackHistory>()
-            .filter_map(|it| it.previous.as_ref());
-        let specs = specs.chain(revisions.flat_map(|it| &it.services));
-        let containers = specs.filter_map(|it| it.task.process.container.as_ref());
-        containers
-            .filter_map(|it| it.image.parse::<Name>().ok()?.digest())
-            .collect()
+    /// Copies an image from other nodes to keep it; `None` if they do not have all of it.
+    ///
+    /// # Errors
+    /// When the store cannot be written.
+    pub async fn copy_to_keep(&self, name: &Name, digest: &Digest) -> Result<Option<Image>, Error> {
+        let image = self.copy(&name.at(digest), digest).await?;
+        if image.is_some() && name.digest().is_none() {
+            let (store, name, digest) = (self.store()?, name.clone(), digest.clone());
+            blocking(move || store.tag_copy(&name, &digest)).await?;
+        }
+        Ok(image)
+    }
+
+    /// On a manager, the images that are [named in](named_in) its state; on a worker, none.
+    pub fn named_by_managers(&self) -> Vec<Name> {
+        let state = self.manager.get().and_then(|manager| manager.0());
+        named_in(&state.unwrap_or_default()).collect()
+    }
+
+    /// The digests of images that must stay: those that are [`used`](Self::used), those that this node keeps for the cluster,
+    /// and on a manager all that a service or a rollback may need. This blocks.
+    ///
+    /// # Errors
+    /// When the tasks or the kept images cannot be listed.
+    pub fn needed(&self) -> Result<BTreeSet<Digest>, Error> {
+        let mut needed = self.used()?;
+        needed.extend(self.store()?.kept()?.into_iter().map(|(_, digest)| digest));
+        needed.extend(self.named_by_managers().iter().filter_map(Name::digest));
+        Ok(needed)
     }
 
     /// All images, once for each name. One whose name was removed or has moved on is there without, while a task uses it, or
@@ -333,8 +346,23 @@ impl Images {
     /// When something cannot be removed.
     pub async fn collect(&self) -> Result<u64, Error> {
         let (store, images) = (self.store()?, self.clone());
-        blocking(move || store.collect(|| Ok(&images.used()? | &images.of_services()))).await
+        blocking(move || store.collect(|| images.needed())).await
     }
+}
+
+/// The images of all services, of their previous specifications, and of saved releases. A name may be there several times.
+pub fn named_in(state: &control::State) -> impl Iterator<Item = Name> {
+    let services = state.all::<control::Service>();
+    services
+        .flat_map(|service| {
+            service
+                .previous
+                .as_deref()
+                .into_iter()
+                .chain([&service.spec])
+        })
+        .chain(state.saved_specs())
+        .filter_map(|spec| spec.task.process.container.as_ref()?.image.parse().ok())
 }
 
 /// The images in the records of standalone containers.

@@ -116,7 +116,6 @@ impl FrameReader {
 }
 
 impl FrameWriter {
-    #[cfg(test)]
     pub(crate) const fn format(&self) -> Format {
         self.format
     }

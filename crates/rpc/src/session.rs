@@ -18,6 +18,7 @@ use crate::blobs::BlobRequest;
 use crate::connection::open;
 use crate::error::Error;
 use crate::frames::{FrameReader, FrameWriter};
+use crate::image_copies::{CopyState, ImageCopy};
 use crate::message::Message;
 use crate::service::Service;
 use crate::task_logs::LogRequest;
@@ -60,6 +61,10 @@ pub enum FromNode {
     Containers(Vec<control::StandaloneContainer>),
     /// The names of its volumes, repeated when they change.
     VolumeNames(BTreeSet<String>),
+    /// A part of the list of its images that no registry is known to have. The list is repeated when it changes.
+    Images(Vec<(ImageCopy, CopyState)>),
+    /// The end of that list.
+    EndOfImages,
 }
 
 /// Messages of a manager.
@@ -111,6 +116,8 @@ pub enum FromManager {
     OpenTunnel(u64),
     /// Encrypted networks, and the keys of all nodes: sent before the assignment, and again when they change.
     Encryption(Encryption),
+    /// All images that the node has to keep, and to copy if it lacks them. Sent only after [`FromNode::EndOfImages`].
+    KeepImages(BTreeSet<ImageCopy>),
 }
 
 /// Gossip keys, which are hidden in logs.
@@ -213,6 +220,12 @@ impl<T: Message> MessageSender<T> {
 }
 
 impl MessageSender<FromNode> {
+    /// The newest format that both sides know.
+    #[must_use]
+    pub const fn format(&self) -> Format {
+        self.writer.format()
+    }
+
     /// Sends statuses of tasks in one write: a packet costs both sides more than a status.
     ///
     /// # Errors

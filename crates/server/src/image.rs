@@ -478,7 +478,7 @@ pub(crate) async fn prune(agent: &Handle, all: bool) -> Result<Pruned, Refusal> 
     let (store, images) = (agent.images.store()?, agent.images.clone());
     let removing = blocking(move || {
         // A rollback may need an image that no registry has.
-        let kept = &images.used()? | &images.of_services();
+        let kept = images.needed()?;
         if !all {
             return untag_dangling(&store, |it| !kept.contains(it));
         }

@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use integration::can_make_labs;
+use integration::lab::{Lab, Mode, Spec};
+use integration::{can_make_labs, image};
 
 use super::{alone, node_with, run_in, shared_node};
 
@@ -35,6 +36,44 @@ fn compressed_archives_and_many_layers_run() -> Result<()> {
         "#;
     let output = run_in(&lab, script)?;
     ensure!(output == "127\n127\nfrom an image\n", "{output}");
+    lab.down()
+}
+
+#[test]
+fn an_image_without_a_registry_is_kept_on_two_nodes() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let lab = Lab::started(Spec {
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("copies"), 3)
+    })?;
+    image::write("web:1", &lab.file("web.tar"))?;
+    let [n2, n3] = ["n2", "n3"].map(|node| lab.socket(node).display().to_string());
+    let script = r#"
+        has() { netctl --socket $1 image ls | grep -q web; }
+        has_after_prune() { netctl --socket $1 image prune --all >&2 || return 0; has $1; }
+        netctl image load web.tar >&2
+        netctl node update --availability drain n3 >&2
+        netctl service create --name web --replicas 0 --image web:1 >&2
+        soon has $n2
+        has_after_prune $n2
+        not has $n3
+
+        # Only the previous specification names the image, and it has no name on the manager.
+        netctl service update --detach --image localhost:1/other@sha256:$(printf %064d 0) web >&2
+        netctl image rm web:1 >&2
+        netctl --socket $n2 cluster leave >&2
+        netctl node rm --force n2 >&2
+        soon has $n3
+        has_after_prune $n3
+        not has_after_prune $n2
+
+        netctl service rm web >&2
+        soon not has_after_prune $n3
+        "#;
+    run_in(&lab, &format!("n2={n2} n3={n3}\n{script}"))?;
     lab.down()
 }
 

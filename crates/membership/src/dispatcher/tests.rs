@@ -67,6 +67,7 @@ impl Leader {
             notifier: Notifier::default(),
             logs: crate::task_logs::LogBroker::default(),
             blobs: crate::blobs::BlobBroker::default(),
+            copies: Coordinator::default(),
             tunnels: crate::tunnels::TunnelBroker::default(),
             others: crate::OtherNodes::default(),
             images: Images::new(files.path()),

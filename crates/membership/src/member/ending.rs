@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use control::ca::UnlockKey;
+use images::KeptImages;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::error;
@@ -11,6 +12,7 @@ use tracing::error;
 use super::MemberTask;
 use crate::encryption::Tunnel;
 use node::agent::DesiredState;
+use node::images::blocking;
 use node::worker::with_namespace;
 
 /// Timeout for the tasks and the gossip of a node that leaves.
@@ -57,6 +59,10 @@ impl MemberTask {
         }
         if let Err(error) = self.context.containers.remove_ended_tasks(&BTreeSet::new()) {
             error!(%error, "remove the logs of tasks");
+        }
+        let images = self.context.images.clone();
+        if let Err(error) = blocking(move || images.store()?.keep(&KeptImages::new())).await {
+            error!(%error, "release the images that this node has kept for the cluster");
         }
         self.manager.close().await;
         self.context.manager.send_replace(None);
