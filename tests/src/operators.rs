@@ -127,7 +127,9 @@ impl<S: Site> Operator<S> {
                 }
             }
             Step::Scale(replicas) if replicas > 1 && before.kind != Kind::PerSlot => {
-                self.doubt(index, step, |it| it.replicas = replicas);
+                if !self.doubt(index, step, |it| it.replicas = replicas) {
+                    return;
+                }
                 self.change(index, Step::Scale(1), |it| it.replicas = 1);
                 // The replica that stays may have a volume of its own, as the command has warned.
                 if before.kind == Kind::Unnamed {
@@ -137,8 +139,9 @@ impl<S: Site> Operator<S> {
             }
             Step::Scale(replicas) => drop(self.change(index, step, |it| it.replicas = replicas)),
             Step::Rival(_) => {
-                self.doubt(index, step, |it| it.has_rival = true);
-                self.change(index, Step::RemoveRival, |it| it.has_rival = false);
+                if self.doubt(index, step, |it| it.has_rival = true) {
+                    self.change(index, Step::RemoveRival, |it| it.has_rival = false);
+                }
             }
             Step::Rename { prunes, .. } => {
                 if self.change(index, step, |it| it.name += 1).is_ok {
@@ -148,11 +151,7 @@ impl<S: Site> Operator<S> {
                     }
                 }
             }
-            Step::Remove => {
-                if self.change(index, step, |it| it.exists = false).is_ok {
-                    self.accounts[index].retire();
-                }
-            }
+            Step::Remove => drop(self.change(index, step, |it| it.exists = false)),
             Step::RemoveRival
             | Step::RemoveVolume
             | Step::Move(_)
@@ -236,6 +235,11 @@ impl<S: Site> Operator<S> {
             .push(format!("{}: {step:?}: {answer:?}", wanted.service()));
         if answer.is_ok {
             self.accounts[index].database = wanted;
+        } else if step.is_judged(wanted.kind) {
+            if self.site.run(&wanted, step).is_ok {
+                let faults = &mut self.accounts[index].faults;
+                faults.push("a refused command has passed when it was repeated".to_owned());
+            }
         } else if !step.may_be_refused() {
             self.accounts[index]
                 .faults
@@ -244,14 +248,20 @@ impl<S: Site> Operator<S> {
         answer
     }
 
-    /// Runs a command that brings a second copy or writer, which needs a warning.
-    fn doubt(&mut self, index: usize, step: Step, change: impl FnOnce(&mut Database)) {
-        let has_warned = self.change(index, step, change).has_warned;
+    /// Runs a command that brings a second copy or writer, and returns whether it has passed. It has to be refused for an owned
+    /// volume, and otherwise needs a warning.
+    fn doubt(&mut self, index: usize, step: Step, change: impl FnOnce(&mut Database)) -> bool {
+        let Answer {
+            is_ok, has_warned, ..
+        } = self.change(index, step, change);
         let account = &mut self.accounts[index];
-        let is_new =
-            account.database.kind == Kind::Unnamed && account.expected.values().all(Rows::is_empty);
-        account.is_warned = has_warned || is_new;
+        let has_rows = !account.expected.values().all(Rows::is_empty);
+        if is_ok && has_rows && step.is_judged(account.database.kind) {
+            account.faults.push("it is not refused".to_owned());
+        }
+        account.is_warned = has_warned || account.database.kind == Kind::Unnamed && !has_rows;
         self.settle();
+        is_ok
     }
 
     /// The running tasks of a database.
@@ -325,7 +335,7 @@ impl Account {
         }
     }
 
-    /// The unnamed volume of a removed service stays, and no other service gets it.
+    /// The unnamed volume of a renamed service stays, and the new name does not get it.
     fn retire(&mut self) {
         if self.database.kind == Kind::Unnamed {
             self.retired

@@ -180,9 +180,9 @@ pub enum Cause {
         /// The source.
         path: String,
     },
-    /// An empty directory would replace the volume that an earlier deploy has made of it.
+    /// A deploy would give a service other files, where one side is the volume of a directory.
     #[error(
-        "the service has its data in {earlier}, not in {path}: use --data-dirs volume, or confirm with --force-data"
+        "the service has its data in {earlier}, not in {path}: keep the path and --data-dirs as they were, or copy the files and use --force-data"
     )]
     OtherDirectory {
         /// The source in the file.

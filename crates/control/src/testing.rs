@@ -11,7 +11,7 @@ use model::spec::{
 use model::{Affinity, Algorithm, Balancing, Id, Protocol, PublishMode, Returns, Sources};
 
 use crate::ca::{CaKey, KeyId, Signer, Signing, Trust};
-use crate::command::{CommandError, CommandErrorKind};
+use crate::command::{CommandError, CommandErrorKind, Verb};
 use crate::object::Stored;
 use crate::{
     Cluster, Description, Draft, Event, Meta, Node, NodeState, NodeStatus, Service, Slot, State,
@@ -209,6 +209,7 @@ pub(crate) fn port(number: i64) -> PublishSpec {
         returns: Returns::Via,
         from: Sources::default(),
         rate: None,
+        is_within_labels: false,
     }
 }
 
@@ -232,4 +233,37 @@ pub(crate) fn task(number: u128, service: &Service, slot: u64) -> Task {
             ..TaskStatus::default()
         },
     }
+}
+
+/// The update of the service with this spec's name, or else its creation.
+pub(crate) fn put(state: &State, spec: ServiceSpec) -> Verb<'static> {
+    match state.named::<Service>(spec.name.as_str()) {
+        Some(present) => Verb::Update {
+            id: present.id,
+            version: present.meta.version,
+            spec,
+        },
+        None => Verb::Create(spec),
+    }
+}
+
+/// The spec of a service that writes a directory of its node at `/data`.
+pub(crate) fn with_directory(name: &str, path: &str) -> ServiceSpec {
+    let mut spec = with_volumes(name, 1, &["data"]);
+    let mount = &mut spec.task.process.container.as_mut().unwrap().mounts[0];
+    mount.source = Source::Bind {
+        path: path.to_owned(),
+        propagation: None,
+    };
+    mount.target = "/data".to_owned();
+    spec
+}
+
+/// A spec as a deploy states it for a relative path on a node.
+pub(crate) fn with_stated_tie(mut spec: ServiceSpec, node: &str) -> ServiceSpec {
+    spec.labels
+        .insert(ServiceSpec::DATA_DIRS.to_owned(), "/data".to_owned());
+    let pin = format!("node.hostname=={node}").parse().unwrap();
+    spec.task.placement.constraints.push(pin);
+    spec
 }

@@ -187,11 +187,21 @@ impl Step {
         steps[chance.below(steps.len())].0
     }
 
+    /// Whether a rule refuses it while the database has data.
+    pub(super) fn is_judged(self, kind: Kind) -> bool {
+        let is_owned = !matches!(kind, Kind::Unnamed | Kind::SharedDevice);
+        match self {
+            Self::Scale(replicas) => replicas > 1 && is_owned && kind != Kind::PerSlot,
+            Self::Rival(_) => is_owned,
+            Self::Rename { prunes, .. } => !prunes && kind != Kind::Unnamed,
+            _ => false,
+        }
+    }
+
     pub(super) const fn may_be_refused(self) -> bool {
         matches!(
             self,
-            Self::Rename { prunes: false, .. }
-                | Self::RemoveVolume
+            Self::RemoveVolume
                 | Self::Move(_)
                 | Self::Read(_)
                 | Self::Export(_)

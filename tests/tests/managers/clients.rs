@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use control::command::{self, CommandError, Rollback};
+use control::command::{self, CommandError};
 use control::{Config, Draft, Service, State};
 use gossip::Rng;
 use model::spec::{ConfigSpec, Labels, Mode, PublishSpec, ServiceSpec};
@@ -160,7 +160,7 @@ fn order(draft: &mut Draft, name: &str, what: usize, replicas: u64) -> Result<()
         1..4 => spec.mode = Mode::Replicated { replicas },
         _ => spec.task.force += 1,
     }
-    command::update_service(draft, id, version, spec, Rollback::None)
+    command::update_service(draft, id, version, spec)
 }
 
 fn port(clients: &str) -> PublishSpec {
@@ -176,5 +176,6 @@ fn port(clients: &str) -> PublishSpec {
         },
         returns: Returns::Via,
         from: clients.parse().unwrap(),
+        is_within_labels: false,
     }
 }

@@ -20,13 +20,14 @@ pub(crate) struct Cluster {
     pub(crate) machines: Vec<Machine>,
     pub(crate) starts: Vec<Start>,
     pub(crate) directory: TempDir,
+    pub(crate) chance: gossip::Rng,
     leader: Leader,
     time: Time,
     index: u64,
 }
 
 impl Cluster {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(seed: u64) -> Self {
         // In memory: each marker is written to disk.
         let directory = tempfile::tempdir_in("/dev/shm").unwrap();
         let mut cluster = Self {
@@ -35,6 +36,7 @@ impl Cluster {
                 .collect(),
             starts: Vec::new(),
             directory,
+            chance: gossip::Rng::new(seed),
             leader: Leader::new(&State::default()),
             state: State::default(),
             time: Time(1_000_000),

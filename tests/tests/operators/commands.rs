@@ -5,7 +5,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use control::command::{self, CommandError, DeployStep, FoundCopy, Removal, Rollback};
+use control::command::{
+    self, CommandError, DeployStep, FoundCopy, Observed, Removal, Request, Verb,
+};
 use control::{
     Draft, Node, Revision, STACK_LABEL, Service, State, Task, Volume, VolumeUsers, unnamed_volume,
 };
@@ -16,7 +18,7 @@ use simulation::operators::{
 };
 
 use crate::cluster::Cluster;
-use crate::machine::DATA;
+use crate::machine::{DATA, SIDECAR};
 
 /// Steps that a command may take to have its effect.
 const PATIENCE: u32 = 160;
@@ -71,7 +73,15 @@ impl Cluster {
         spec
     }
 
-    fn copies(&self) -> BTreeMap<String, Vec<FoundCopy>> {
+    /// A second service of the stack. It mounts the same volume for another program, and writes no rows.
+    fn sidecar(&self, database: &Database) -> ServiceSpec {
+        let mut spec = self.spec(database, &sidecar_name(database));
+        spec.mode = Mode::Replicated { replicas: 1 };
+        spec.task.process.command = vec![SIDECAR.to_owned()];
+        spec
+    }
+
+    fn observe(&self) -> Observed {
         let mut all = BTreeMap::<_, Vec<_>>::new();
         for machine in &self.machines {
             for volume in machine
@@ -88,7 +98,10 @@ impl Cluster {
                 });
             }
         }
-        all
+        Observed {
+            copies: all,
+            ..Observed::default()
+        }
     }
 
     fn ask(
@@ -98,22 +111,36 @@ impl Cluster {
         self.command(command).map_err(|it| it.to_string())
     }
 
+    fn admit(&mut self, verb: Verb<'_>) -> Outcome {
+        let observed = &self.observe();
+        let request = Request {
+            verb,
+            forces_data: false,
+            observed,
+        };
+        self.ask(|draft| {
+            Ok(command::admit(draft, request)?
+                .notes
+                .iter()
+                .map(ToString::to_string)
+                .collect())
+        })
+    }
+
     /// Creates or updates a single service.
     fn put(&mut self, spec: ServiceSpec) -> Outcome {
-        let (copies, before) = (self.copies(), self.state.clone());
-        let warnings = command::volume_warnings(&before, &spec, &[]);
-        self.ask(|draft| {
-            let id = match before.named::<Service>(spec.name.as_str()) {
-                Some(it) => {
-                    command::update_service(draft, it.id, it.meta.version, spec, Rollback::None)
-                        .map(|()| it.id)
-                }
-                None => command::create_service(draft, spec),
-            };
-            command::adopt_volumes(draft, id?, &copies)?;
-            command::note_other_client(draft, &before);
-            Ok(warnings)
-        })
+        match self.state.named::<Service>(spec.name.as_str()) {
+            Some(present) => self.admit(Verb::Update {
+                id: present.id,
+                version: present.meta.version,
+                spec,
+            }),
+            None => self.admit(Verb::Create(spec)),
+        }
+    }
+
+    fn id(&self, service: &str) -> Id {
+        self.state.named::<Service>(service).unwrap().id
     }
 
     fn remove(&mut self, name: &str) -> Outcome {
@@ -122,32 +149,43 @@ impl Cluster {
         })
     }
 
+    /// Sends the services in a random order: one by one for Docker's client, and as steps for netctl.
     fn deploy(&mut self, database: &Database, client: Client, prune: bool) -> Outcome {
-        let (name, copies) = (database.service(), self.copies());
-        let spec = self.spec(database, &name);
+        let mut services = vec![
+            self.spec(database, &database.service()),
+            self.sidecar(database),
+        ];
+        services.swap(0, self.chance.below(2));
+        let (stack, mut notes) = (database.stack(), Vec::new());
         if client == Client::Docker {
-            for other in command::stack_members::<Service>(&self.state, &database.stack()) {
-                if prune && other.spec.name != spec.name {
+            for other in command::stack_members::<Service>(&self.state, &stack) {
+                if prune && services.iter().all(|spec| spec.name != other.spec.name) {
                     self.remove(other.spec.name.as_str())?;
                 }
             }
-            return self.put(spec);
+            for spec in services {
+                notes.extend(self.put(ServiceSpec {
+                    docker: "{}".to_owned(),
+                    ..spec
+                })?);
+            }
+            return Ok(notes);
         }
         let wanted = Revision {
-            services: vec![spec],
+            services,
             ..Revision::default()
         };
-        let step = DeployStep {
-            services: [name.clone()].into(),
-            prune,
-            finish: true,
-            ..DeployStep::default()
-        };
-        self.ask(|draft| {
-            let warnings = command::deploy_stack(draft, &database.stack(), &wanted, &step)?;
-            command::adopt_volumes(draft, draft.find::<Service>(&name)?.id, &copies)?;
-            Ok(warnings)
-        })
+        for (index, spec) in wanted.services.iter().enumerate() {
+            let step = DeployStep {
+                services: [spec.name.to_string()].into(),
+                prune,
+                finish: index == 1,
+                observed: self.observe(),
+                ..DeployStep::default()
+            };
+            notes.extend(self.ask(|draft| command::deploy_stack(draft, &stack, &wanted, &step))?);
+        }
+        Ok(notes)
     }
 
     /// The first slot's volume.
@@ -212,19 +250,32 @@ impl Site for Cluster {
         let outcome = match step {
             Step::Deploy(client) => self.deploy(database, client, false),
             Step::Rename { client, prunes } => self.deploy(database, client, prunes),
-            Step::Update(_) | Step::Scale(_) => self.put(self.spec(database, &service)),
-            Step::Rollback => self.ask(|draft| {
-                command::roll_back_service(draft, draft.find::<Service>(&service)?.id)
-                    .map(|()| Vec::new())
+            Step::Update(_) => self.put(self.spec(database, &service)),
+            Step::Scale(replicas) => self.admit(Verb::Scale {
+                id: self.id(&service),
+                replicas,
+                keeps_previous: false,
+            }),
+            Step::Rollback => self.admit(Verb::Rollback {
+                id: self.id(&service),
+                version: None,
             }),
             Step::Rival(_) => {
                 let mut spec = self.spec(database, &database.rival());
-                spec.mode = Mode::Replicated { replicas: 1 };
+                (spec.mode, spec.labels) = (Mode::Replicated { replicas: 1 }, Labels::new());
                 self.put(spec)
             }
             Step::RemoveRival => self.remove(&database.rival()),
             Step::Remove => self.remove(&service),
             Step::RemoveVolume => {
+                // It may be gone already.
+                drop(self.remove(&sidecar_name(database)));
+                self.until(|cluster| {
+                    cluster
+                        .state
+                        .all::<Task>()
+                        .all(|task| cluster.state.get::<Service>(task.service).is_some())
+                });
                 succeed_if(self.machines.iter().filter(|it| it.remove(&volume)).count() > 0)
             }
             Step::Move(place) => self.move_volume(&volume, place),
@@ -318,6 +369,10 @@ impl Site for Cluster {
     fn stored(&self) -> Rows {
         rows_below(self.directory.path())
     }
+}
+
+fn sidecar_name(database: &Database) -> String {
+    format!("{}_sidecar", database.stack())
 }
 
 fn is_at_rest(state: &State) -> bool {

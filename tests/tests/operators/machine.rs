@@ -16,6 +16,9 @@ use simulation::operators::{Rows, Start};
 /// The volume that the image declares.
 pub(crate) const DATA: &str = "/data/db";
 
+/// The program of tasks that run without touching their files.
+pub(crate) const SIDECAR: &str = "sidecar";
+
 pub(crate) struct Machine {
     pub(crate) node: Option<Id>,
     pub(crate) store: Volumes,
@@ -72,6 +75,8 @@ impl Machine {
                 status.state = TaskState::Ready;
             } else if state == TaskState::Ready && may_start {
                 status.state = TaskState::Starting;
+            } else if state == TaskState::Starting && task.spec.process.command == [SIDECAR] {
+                status.state = TaskState::Running;
             } else if state == TaskState::Starting {
                 status.state = TaskState::Rejected;
                 if let Some((volume, start)) = self.launch(assignment, task, &mut status) {

@@ -26,7 +26,7 @@ fn no_sequence_of_everyday_commands_loses_or_forks_data() {
     };
     let only = env::var("NETD_TEST_SEED").map(|it| it.parse().unwrap());
     for seed in only.map_or(0..count, |it| it..it + 1) {
-        let mut operator = Operator::new(cluster::Cluster::new(), seed);
+        let mut operator = Operator::new(cluster::Cluster::new(seed), seed);
         for _ in 0..ROUNDS {
             operator.round();
             let (story, faults) = (&operator.story, &operator.faults);

@@ -174,6 +174,7 @@ impl World {
                 balancing: web.spec.endpoint.balancing,
                 returns: Returns::Via,
                 from: model::Sources::default(),
+                is_within_labels: false,
             },
         };
         web.endpoint.ports = ports.iter().map(published).collect();

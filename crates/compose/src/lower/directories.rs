@@ -118,6 +118,7 @@ impl<'a> Lowering<'a> {
                     ));
                 }
                 self.mount_volume(item, mount, top)?;
+                self.check_successor(item, service, mount)?;
             }
             (Some(DataDirectories::Volume), _) => {
                 let path = self.reader.shown(source).display().to_string();
@@ -264,6 +265,27 @@ impl<'a> Lowering<'a> {
         (mount.kind, mount.source) = (MountKind::Volume, Some(volume));
         mount.volume_labels = self.labels(&Node::default());
         Ok(())
+    }
+
+    /// Refuses the volume of a directory in place of the files that the deployed service writes there, unless it has been imported.
+    fn check_successor(&self, item: &Node, service: &str, volume: &Mount) -> Result<()> {
+        let deployed = self.site.services.get(service);
+        let deployed = deployed.and_then(|deployed| mount_at(deployed, &volume.target));
+        let is_imported = volume
+            .source
+            .iter()
+            .any(|name| self.site.volumes.contains(name));
+        let replaced = deployed.filter(|old| {
+            let is_same = (&old.source, &old.subpath) == (&volume.source, &volume.subpath);
+            !(is_same || old.read_only || is_imported && old.source != volume.source)
+        });
+        match replaced.and_then(|old| old.source.clone()) {
+            Some(earlier) if !self.site.is_forced => {
+                let path = item["source"].as_str().to_owned();
+                Err(item.problem(Cause::OtherDirectory { path, earlier }))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     fn is_mounted(&self, volume: &str) -> bool {

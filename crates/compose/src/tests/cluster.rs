@@ -237,7 +237,7 @@ fn copies_of_a_volume_are_warned_of() {
 #[test]
 fn data_that_a_new_task_would_miss_is_warned_of() {
     for (keys, count) in [
-        ("volumes: [/anonymous, /srv/db:/db]", 1),
+        ("volumes: [/anonymous, /srv/db:/db]", 0),
         ("volumes: [/anonymous], deploy: {replicas: 2}", 1),
         ("volumes: ['/srv/www:/www:ro', /var/run/docker.sock:/s]", 0),
         ("volumes: [/srv/db:/db], deploy: {mode: global}", 0),

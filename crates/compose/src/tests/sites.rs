@@ -14,6 +14,31 @@ fn site(is_only_node: bool, data_directories: Option<DataDirectories>) -> Site {
     }
 }
 
+/// A directory that a removed service has left on n1.
+fn left_tie(source: &str) -> api::Tie {
+    api::Tie {
+        source: source.to_owned(),
+        node: "n1".to_owned(),
+        ..api::Tie::default()
+    }
+}
+
+/// Stores a service as managers do: its stated tie becomes a record.
+fn deploy(site: &mut Site, spec: &ServiceSpec) {
+    let mut stored = spec.clone();
+    if stored.labels.remove(api::DATA_DIRS_LABEL).is_some() {
+        let pin = stored.task.placement.constraints.pop().unwrap();
+        let mount = &spec.task.container.as_ref().unwrap().mounts[0];
+        site.ties.push(api::Tie {
+            service: spec.name.clone(),
+            target: mount.target.clone(),
+            node: pin.replace("node.hostname==", ""),
+            ..left_tie(place(spec).1)
+        });
+    }
+    site.services.insert(stored.name.clone(), stored);
+}
+
 fn lower(text: &str, site: &Site) -> Result<ServiceSpec, String> {
     let deployment = project(text).unwrap().deployment(&files(text), site);
     Ok(deployment
@@ -50,23 +75,24 @@ fn a_data_directory_stays_on_the_only_node_when_others_join() {
             .contains("--data-dirs node")
     );
     later.node = "n2".to_owned();
-    later.services.insert(first.name.clone(), first.clone());
+    deploy(&mut later, &first);
     assert_eq!(lower(&text, &later).unwrap(), first);
 }
 
 #[test]
-fn another_checkout_does_not_give_a_service_an_empty_directory() {
-    let mut site = site(true, Some(DataDirectories::Node));
+fn another_checkout_states_the_node_of_the_first_so_that_managers_refuse_it() {
+    let mut site = site(false, Some(DataDirectories::Node));
     let first = lower(&service("volumes: ['../old/data:/data']"), &site).unwrap();
-    site.services.insert(first.name.clone(), first);
-    let refusal = lower(
-        &(service("volumes: ['./data:/data']") + "#> data/README\nx\n"),
-        &site,
-    )
-    .unwrap_err();
-    assert!(refusal.contains("has its data in"), "{refusal}");
+    deploy(&mut site, &first);
+    (site.node, site.data_directories) = ("n2".to_owned(), None);
+    let text = service("volumes: ['./data:/data']") + "#> data/README\nx\n";
+    let second = lower(&text, &site).unwrap();
+    assert_eq!(
+        (place(&second).2, second.force_data),
+        (place(&first).2, false)
+    );
     site.is_forced = true;
-    lower(&service("volumes: ['./data:/data']"), &site).unwrap();
+    assert!(lower(&text, &site).unwrap().force_data);
 }
 
 #[test]
@@ -133,20 +159,18 @@ fn a_directory_keeps_its_place_under_another_name_and_for_readers() {
     let mut site = site(false, Some(DataDirectories::Node));
     let first = lower(&service("volumes: ['./data/db:/data']"), &site).unwrap();
     (site.node, site.data_directories) = ("n2".to_owned(), None);
-    site.services.insert("shop_old".to_owned(), first.clone());
+    deploy(
+        &mut site,
+        &ServiceSpec {
+            name: "shop_old".to_owned(),
+            ..first.clone()
+        },
+    );
     let writer = "  b: {image: x, volumes: ['./data/db:/other']}\n#> data/README\nx\n";
     let reader = lower(&(service("volumes: ['./data:/all:ro']") + writer), &site).unwrap();
     assert_eq!(
         (place(&reader).0, place(&reader).2),
         (MountKind::Bind, place(&first).2)
-    );
-    let elsewhere = service(
-        "volumes: ['./data/db:/data'], deploy: {placement: {constraints: [node.hostname==n3]}}",
-    );
-    assert!(
-        lower(&elsewhere, &site)
-            .unwrap_err()
-            .contains("on another node")
     );
 }
 
@@ -159,14 +183,9 @@ fn a_directory_keeps_its_node_when_the_file_states_that_and_then_drops_it() {
     };
     let mut site = site(false, Some(DataDirectories::Node));
     let first = lower(&pinned("n3"), &site).unwrap();
-    site.services.insert(first.name.clone(), first.clone());
+    deploy(&mut site, &first);
     let free = lower(&service("volumes: ['./data:/data']"), &site).unwrap();
-    assert_eq!(place(&free), place(&first));
-    assert!(
-        lower(&pinned("n2"), &site)
-            .unwrap_err()
-            .contains("on another node")
-    );
+    assert_eq!(place(&free).2, ["node.hostname==n3"]);
 }
 
 #[test]
@@ -237,7 +256,7 @@ fn a_directory_in_use_changes_its_place_only_by_force_and_without_a_writer() {
     let text = service("volumes: ['./data:/data']");
     let mut site = site(false, Some(DataDirectories::Node));
     let mut first = lower(&text, &site).unwrap();
-    site.services.insert(first.name.clone(), first.clone());
+    deploy(&mut site, &first);
     site.data_directories = Some(DataDirectories::Volume);
     assert_eq!(lower(&text, &site).unwrap(), first);
     site.is_forced = true;
@@ -246,7 +265,12 @@ fn a_directory_in_use_changes_its_place_only_by_force_and_without_a_writer() {
     site.services.insert(first.name.clone(), first);
     let second = lower(&text, &site).unwrap();
     assert_eq!(place(&second).0, MountKind::Volume);
+    let second = ServiceSpec {
+        force_data: false,
+        ..second
+    };
     site.services.insert(second.name.clone(), second.clone());
+    site.ties.clear();
     (site.is_forced, site.data_directories) = (false, Some(DataDirectories::Node));
     assert_eq!(lower(&text, &site).unwrap(), second);
 }
@@ -259,8 +283,7 @@ fn a_directory_keeps_its_node_after_the_removal_of_its_service() {
     );
     let first = lower(&text, &site).unwrap();
     site.node = "n2".to_owned();
-    site.left
-        .insert(place(&first).1.to_owned(), place(&first).2[0].clone());
+    site.ties.push(left_tie(place(&first).1));
     assert_eq!(lower(&text, &site).unwrap(), first);
 }
 
@@ -271,16 +294,9 @@ fn a_directory_that_any_service_writes_does_not_become_a_volume() {
     by_docker.task.placement.constraints.clear();
     let mut site = site(false, Some(DataDirectories::Volume));
     site.services.insert(by_docker.name.clone(), by_docker);
+    assert_eq!(place(&lower(&text, &site).unwrap()).0, MountKind::Bind);
+    site.is_forced = true;
     assert!(lower(&text, &site).unwrap_err().contains("still writes"));
-}
-
-#[test]
-fn another_checkout_is_refused_after_the_removal_of_the_stack() {
-    let mut site = site(true, None);
-    site.left
-        .insert("/old/data".to_owned(), "node.hostname==n1".to_owned());
-    let refusal = lower(&service("volumes: ['./data:/other']"), &site).unwrap_err();
-    assert!(refusal.contains("has its data in /old/data"), "{refusal}");
 }
 
 #[test]
@@ -300,17 +316,15 @@ fn an_empty_directory_does_not_replace_its_volume_after_the_removal_of_the_stack
 }
 
 #[test]
-fn a_directory_gets_another_path_only_by_force() {
-    for place in [DataDirectories::Node, DataDirectories::Volume] {
-        for path in ["./data/db", "./pgdata"] {
-            let mut site = site(true, Some(place));
-            let first = lower(&service("volumes: ['./data:/data']"), &site).unwrap();
-            site.services.insert(first.name.clone(), first);
-            let text = service(&format!("volumes: ['{path}:/data']"));
-            assert!(lower(&text, &site).unwrap_err().contains("has its data in"));
-            site.is_forced = true;
-            lower(&text, &site).unwrap();
-        }
+fn a_directory_in_a_volume_gets_another_path_only_by_force() {
+    for path in ["./data/db", "./pgdata"] {
+        let mut site = site(true, Some(DataDirectories::Volume));
+        let first = lower(&service("volumes: ['./data:/data']"), &site).unwrap();
+        deploy(&mut site, &first);
+        let text = service(&format!("volumes: ['{path}:/data']"));
+        assert!(lower(&text, &site).unwrap_err().contains("has its data in"));
+        site.is_forced = true;
+        lower(&text, &site).unwrap();
     }
 }
 
@@ -331,20 +345,22 @@ fn a_job_runs_always_for_a_directory_that_no_other_service_writes() {
 #[test]
 fn a_global_service_keeps_its_nodes_though_another_binds_its_directory_on_one() {
     let text = service("volumes: ['./data:/data']");
-    let mut tied = lower(&text, &site(true, None)).unwrap();
-    tied.labels.remove(api::DATA_DIRS_LABEL);
+    let tied = lower(&text, &site(true, None)).unwrap();
     let mut global = ServiceSpec {
         mode: Mode::Global,
         ..tied.clone()
     };
     global.task.placement.constraints.clear();
+    global.labels.remove(api::DATA_DIRS_LABEL);
     let mut later = site(false, None);
-    later.services = [
-        (global.name.clone(), global.clone()),
-        ("other".to_owned(), tied),
-    ]
-    .into();
-    assert_eq!(place(&lower(&text, &later).unwrap()).2.len(), 1);
+    deploy(&mut later, &global);
+    deploy(
+        &mut later,
+        &ServiceSpec {
+            name: "other".to_owned(),
+            ..tied
+        },
+    );
     let text = service("volumes: ['./data:/data'], deploy: {mode: global}");
     assert_eq!(place(&lower(&text, &later).unwrap()), place(&global));
     later.services.remove("other");

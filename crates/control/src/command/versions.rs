@@ -21,7 +21,7 @@ mod tests {
     use model::{Id, PublishMode};
 
     use super::*;
-    use crate::command::{CommandErrorKind, Rollback, create_service, update_service};
+    use crate::command::{CommandErrorKind, create_service, update_service};
     use crate::testing::{World, port, service, signer};
     use crate::{Cluster, Draft, Node, NodeState, Service};
 
@@ -91,8 +91,7 @@ mod tests {
             .ask(|draft| create_service(draft, spec.clone()))
             .unwrap();
         let read = version::<Service>(&world, job);
-        let rerun =
-            |draft: &mut Draft| update_service(draft, job, read, spec.clone(), Rollback::None);
+        let rerun = |draft: &mut Draft| update_service(draft, job, read, spec.clone());
         world.ask(rerun).unwrap();
         assert_eq!(world.refusal(rerun).0, CommandErrorKind::OutOfSequence);
     }

@@ -223,8 +223,7 @@ fn a_rolling_update_replaces_all_and_never_takes_more_than_it_may() {
     };
     let version = lab.state.get::<crate::Service>(web).unwrap().meta.version;
     lab.command(|draft| {
-        let rollback = command::Rollback::None;
-        command::update_service(draft, web, version, next, rollback).unwrap();
+        command::update_service(draft, web, version, next).unwrap();
     });
     let mut fewest = 6;
     for _ in 0..400 {
@@ -329,7 +328,7 @@ fn a_restart_keeps_the_previous_spec_and_does_not_fall_back_to_it() {
     lab.command(|draft| draft.put(web.clone()));
     lab.pass(Duration::from_secs(2));
     web.spec.task.force += 1;
-    lab.command(|draft| command::adjust_service(draft, web.id, web.spec.clone()).unwrap());
+    lab.command(|draft| command::admit(draft, command::Verb::Restart(web.id)).unwrap());
     lab.pass(Duration::from_secs(2));
     crash(&mut lab, web.id);
     let now = lab.state.get::<crate::Service>(web.id).unwrap();

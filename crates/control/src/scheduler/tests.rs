@@ -352,6 +352,7 @@ fn host_port(protocol: Protocol) -> Published {
         balancing,
         returns: Returns::default(),
         from: model::Sources::default(),
+        is_within_labels: false,
     };
     Published { spec, port }
 }

@@ -54,6 +54,7 @@ fn status() -> TaskStatus {
         error: "task: non-zero exit (3)".to_owned(),
         exit: Some(3),
         pid: Some(77),
+        directories: Vec::new(),
         unnamed_volumes: Vec::new(),
     }
 }

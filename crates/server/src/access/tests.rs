@@ -21,6 +21,7 @@ fn example<T: DeserializeOwned>() -> T {
         r#"{"Name":"x"}"#,
         r#"{"Address":"192.0.2.50"}"#,
         r#"{"Prefixes":[]}"#,
+        r#"{"Port":80,"Protocol":"tcp"}"#,
         r#"{"Renew":"x"}"#,
         r#"{"Names":[]}"#,
         r#"{"Place":{},"Repository":{},"Cluster":"","MaxPauseMs":1,"CommandTimeoutMs":1,"Step":{"Save":[]}}"#,

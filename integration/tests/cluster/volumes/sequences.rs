@@ -180,11 +180,6 @@ impl Site for Nodes {
         let (service, volume) = (database.service(), self.volume(database));
         self.script(&match step {
             Step::Deploy(client) => self.deploy(database, client, false),
-            // It is refused once. netd tells clients apart by their start times, so the shell has to fork for the second.
-            Step::Rename { client: Client::Docker, prunes: true } if database.kind == Kind::Unnamed => {
-                let deploy = self.deploy(database, Client::Docker, true);
-                format!("{deploy} 2>said || {{ grep 'repeat the command' said; sleep 1; {deploy} || false; }}")
-            }
             Step::Rename { client, prunes } => self.deploy(database, client, prunes),
             Step::Update(client) => {
                 let update = format!("{} service update --detach --env-add RELEASE={}", program(client), database.release);

@@ -1,7 +1,9 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use model::Id;
 use model::spec::NetworkUse;
+use model::spec::policy::TO;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
 use proptest::test_runner::RngSeed;
@@ -27,9 +29,17 @@ fn networks() -> Vec<NetworkSpec> {
 }
 
 fn access<'a>(spec: &'a ServiceSpec, all: &'a [NetworkSpec]) -> Access<'a> {
-    Access::new(spec, |id| {
-        (0..).zip(all).find(|it| Id::new(it.0) == id).map(|it| it.1)
-    })
+    let used = |number: &u128| {
+        spec.task
+            .networks
+            .iter()
+            .any(|used| used.network == Id::new(*number))
+    };
+    let networks = (0..).zip(all).filter(|(number, _)| used(number));
+    Access {
+        spec,
+        networks: networks.map(|(_, network)| network).collect(),
+    }
 }
 
 fn service(labels: &[(&str, &str)], joined: &[u128], ports: &[(i64, &str)]) -> ServiceSpec {
@@ -54,7 +64,7 @@ fn service(labels: &[(&str, &str)], joined: &[u128], ports: &[(i64, &str)]) -> S
 fn warnings(old: &ServiceSpec, new: &ServiceSpec, replaces_all: bool) -> String {
     let all = networks();
     access(old, &all)
-        .warnings(&access(new, &all), replaces_all)
+        .changes(&access(new, &all), replaces_all)
         .join("; ")
 }
 
@@ -98,34 +108,9 @@ fn a_port_that_admits_more_clients_is_warned_of() {
         warnings(""),
         "port 80 of web loses its list of clients, and is open to all"
     );
-    assert!(warnings("192.0.2.0/24").contains("admits more clients"));
+    assert!(warnings("192.0.2.0/24").ends_with("in place of 192.0.2.0/25"));
     assert!(warnings("192.0.2.0/26").ends_with("in place of 192.0.2.0/25"));
     assert!(warnings("203.0.113.0/24").ends_with("in place of 192.0.2.0/25"));
-}
-
-#[test]
-fn the_network_host_lifts_the_list_of_a_port() {
-    let mut new = service(&[], &[], &[]);
-    new.task
-        .process
-        .container
-        .get_or_insert_default()
-        .host_access
-        .has_host_network = true;
-    let old = service(&[], &[], &[(80, SOURCES[0])]);
-    assert!(warnings(&old, &new, false).starts_with("on the network host"));
-    assert_eq!(warnings(&new, &new, true), "");
-}
-
-#[test]
-fn another_port_is_measured_against_the_label() {
-    let (old, all) = (
-        service(&[(ServiceSpec::PORTS_FROM, SOURCES[0])], &[], &[(80, "")]),
-        networks(),
-    );
-    let mut new = service(&[], &[], &[(443, "")]);
-    new.endpoint.ports[0].target = 443.try_into().unwrap();
-    assert_eq!(access(&old, &all).losses(&access(&new, &all)).len(), 1);
 }
 
 const SOURCES: [&str; 3] = ["192.0.2.0/24", "192.0.2.0/25", "198.51.100.0/24"];
@@ -158,7 +143,7 @@ fn any_service() -> impl Strategy<Value = ServiceSpec> {
     })
 }
 
-/// Whether each probe gets through: of a client to a network, a port or a target, and of the service to the outside.
+/// Whether each probe gets through: of a client to a network or a port, and of the service to the outside.
 fn probe(access: &Access<'_>) -> BTreeMap<String, bool> {
     let (policy, mut all) = (access.enforced(), BTreeMap::new());
     for network in &access.networks {
@@ -183,8 +168,6 @@ fn probe(access: &Access<'_>) -> BTreeMap<String, bool> {
             let list = access.spec.clients(port);
             let passes = list.is_empty() || list.iter().any(|it| it.contains(address));
             all.insert(format!("{address} to {:?}", port.published), passes);
-            *all.entry(format!("{address} to target {}", port.target))
-                .or_default() |= passes;
         }
     }
     all
@@ -194,12 +177,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 4000, rng_seed: RngSeed::Fixed(52), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_refused_probe_gets_through_without_a_loss(old in any_service(), new in any_service()) {
+    fn no_refused_probe_gets_through_without_a_note(old in any_service(), new in any_service()) {
         let all = networks();
         let (old, new) = (access(&old, &all), access(&new, &all));
         let before = probe(&old);
         let lifted = probe(&new).into_iter().find(|(name, passes)| *passes && before.get(name) == Some(&false));
-        prop_assert!(lifted.is_none() || !old.losses(&new).is_empty() && !old.warnings(&new, true).is_empty(), "{lifted:?}");
+        prop_assert!(lifted.is_none() || !old.changes(&new, true).is_empty(), "{lifted:?}");
     }
 
     #[test]
@@ -224,27 +207,11 @@ fn a_deploy_names_the_audit_that_it_ends() {
 
 #[test]
 fn a_port_that_refuses_clients_whom_no_command_has_named_is_warned_of() {
-    let [wide, mut narrow] = ["192.0.2.0/24", "192.0.2.0/25"].map(|list| {
+    let [wide, narrow] = ["192.0.2.0/24", "192.0.2.0/25"].map(|list| {
         let mut spec = service(&[(ServiceSpec::PORTS_FROM, list)], &[], &[]);
         spec.endpoint.ports.push(port(8080));
         spec
     });
     assert!(warnings(&wide, &narrow, true).ends_with("in place of 192.0.2.0/24"));
     assert_eq!(warnings(&wide, &narrow, false), "");
-
-    narrow.endpoint.ports[0].from = narrow.clients(&narrow.endpoint.ports[0]);
-    let mut two = narrow.clone();
-    two.endpoint.ports.push(PublishSpec {
-        published: port(81).published,
-        ..narrow.endpoint.ports[0].clone()
-    });
-    assert!(warnings(&narrow, &two, false).starts_with("port 81 admits only"));
-}
-
-#[test]
-fn an_earlier_release_gets_the_changed_rules_and_keeps_its_own() {
-    let [mut earlier, old, new] =
-        ["api backup", "next, backup", "next, job"].map(|it| service(&[(FROM, it)], &[0], &[]));
-    copy_restrictions(&mut earlier, &old, &new);
-    assert_eq!(earlier.labels[FROM], "api, job");
 }

@@ -295,9 +295,7 @@ mod tests {
     use model::spec::PublishSpec;
 
     use super::*;
-    use crate::command::{
-        AddressReport, create_address, create_service, reach_warnings, service_warnings,
-    };
+    use crate::command::{AddressReport, create_address, create_service, reach_warnings};
     use crate::testing::{World, port};
 
     const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 51, 100, 50));
@@ -307,8 +305,7 @@ mod tests {
         let world = world(ForwardedPorts::All, &[]);
         assert!(warnings(&world.state, &server("web", 443), &[]).is_empty());
         assert!(
-            displacements(&world.state, &server("twin", 25), |_| true)[0]
-                .contains("one of twin and mail")
+            warnings(&world.state, &server("twin", 25), &[])[0].contains("one of twin and mail")
         );
     }
 
@@ -317,26 +314,20 @@ mod tests {
         let listed = server("mail", 25).public_host_ports().collect();
         let world = world(ForwardedPorts::Listed(listed), &[]);
         assert!(reach_warnings(&world.state, &server("other", 587), &[].into()).is_empty());
-        assert!(
-            service_warnings(&world.state, &server("mail", 587), &[])[0]
-                .contains("does not forward 587")
-        );
+        assert!(all_warnings(&world, &server("mail", 587))[0].contains("does not forward 587"));
     }
 
     #[test]
     fn a_port_out_of_reach_gets_one_warning() {
         let mut world = world(ForwardedPorts::All, &["node.labels.edge==yes"]);
-        assert!(service_warnings(&world.state, &server("mail", 25), &[]).is_empty());
+        assert!(all_warnings(&world, &server("mail", 25)).is_empty());
         let id = world.state.named::<Service>("mail").unwrap().id;
         world.decide(|it| {
             it.change(id, |it: &mut Service| {
                 it.spec.endpoint.ports[0].mode = PublishMode::Ingress
             })
         });
-        assert!(
-            service_warnings(&world.state, &server("mail", 25), &[])[0]
-                .contains("does not reach mail")
-        );
+        assert!(all_warnings(&world, &server("mail", 25))[0].contains("does not reach mail"));
     }
 
     #[test]
@@ -357,6 +348,11 @@ mod tests {
         assert!(
             reach_warnings(&state, &server("web", 443), &reports)[0].contains("does not reach web")
         );
+    }
+
+    fn all_warnings(world: &World, spec: &ServiceSpec) -> Vec<String> {
+        let of_reach = crate::command::edge::reach::warnings(&world.state, spec);
+        [warnings(&world.state, spec, &[]), of_reach].concat()
     }
 
     fn server(name: &str, number: i64) -> ServiceSpec {

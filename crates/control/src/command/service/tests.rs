@@ -1,7 +1,9 @@
 use model::spec::{Labels, Mode, NetworkSpec, NetworkUse, PublishSpec};
 
 use super::*;
-use crate::command::{CommandErrorKind, create_network};
+use crate::command::{
+    CommandErrorKind, Verb, admit, create_network, create_service, update_service,
+};
 use crate::object::Published;
 use crate::testing::{World, port, service};
 
@@ -66,16 +68,15 @@ fn update(
     world: &World,
     id: Id,
     spec: ServiceSpec,
-    rollback: Rollback,
 ) -> impl FnOnce(&mut Draft) -> Result<(), CommandError> + use<> {
     let version = world.state.get::<Service>(id).unwrap().meta.version;
-    move |draft| update_service(draft, id, version, spec, rollback)
+    move |draft| update_service(draft, id, version, spec)
 }
 
 fn change(world: &mut World, id: Id, change: impl FnOnce(&mut ServiceSpec)) {
     let mut spec = world.state.get::<Service>(id).unwrap().spec.clone();
     change(&mut spec);
-    let command = update(world, id, spec, Rollback::None);
+    let command = update(world, id, spec);
     world.ask(command).unwrap();
 }
 
@@ -113,13 +114,12 @@ fn an_update_raises_the_generation_and_keeps_one_spec() {
 fn a_rollback_leads_back_and_forth() {
     let (mut world, _) = world();
     let id = create(&mut world, spec("web"));
-    let command = update(&world, id, spec("web"), Rollback::Previous);
+    let command = |draft: &mut Draft| admit(draft, Verb::Rollback { id, version: None });
     let text = format!("service {id} does not have a previous spec");
     let expected = (CommandErrorKind::FailedPrecondition, text);
     assert_eq!(world.refusal(command), expected);
     change(&mut world, id, |spec| spec.task.force = 7);
     for force in [0, 7] {
-        let command = update(&world, id, spec("other"), Rollback::Previous);
         world.ask(command).unwrap();
         let service = world.state.get::<Service>(id).unwrap();
         let state = service.update.as_ref().unwrap().state;
@@ -151,11 +151,11 @@ fn mode_and_name_of_a_service_stay() {
     let id = create(&mut world, spec("web"));
     let mut global = spec("web");
     global.mode = Mode::Global;
-    let command = update(&world, id, global, Rollback::None);
+    let command = update(&world, id, global);
     let text = "service mode change is not allowed".to_owned();
     let expected = (CommandErrorKind::Unimplemented, text);
     assert_eq!(world.refusal(command), expected);
-    let command = update(&world, id, spec("db"), Rollback::None);
+    let command = update(&world, id, spec("db"));
     let text = "renaming services is not supported".to_owned();
     let expected = (CommandErrorKind::Unimplemented, text);
     assert_eq!(world.refusal(command), expected);
@@ -165,7 +165,7 @@ fn mode_and_name_of_a_service_stay() {
 fn who_has_seen_an_older_service_is_refused() {
     let (mut world, _) = world();
     let id = create(&mut world, spec("web"));
-    let late = update(&world, id, spec("web"), Rollback::None);
+    let late = update(&world, id, spec("web"));
     change(&mut world, id, |spec| spec.task.force = 1);
     let text = "update out of sequence".to_owned();
     let expected = (CommandErrorKind::OutOfSequence, text);
@@ -176,7 +176,7 @@ fn who_has_seen_an_older_service_is_refused() {
 fn a_service_that_is_gone_is_not_found() {
     let (mut world, _) = world();
     let id = create(&mut world, spec("web"));
-    let late = update(&world, id, spec("web"), Rollback::None);
+    let late = update(&world, id, spec("web"));
     world.ask(|draft| remove_service(draft, id)).unwrap();
     let expected = (
         CommandErrorKind::NotFound,

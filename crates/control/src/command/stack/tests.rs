@@ -1,4 +1,5 @@
 mod others;
+mod releases;
 mod restrictions;
 mod returns;
 
@@ -10,11 +11,20 @@ use model::spec::{
 };
 
 use super::*;
-use crate::command::CommandErrorKind;
+use crate::command::{CommandErrorKind, Verb, admit};
+use crate::object::SavedRevision;
 use crate::testing::{World, node, port, service};
 use crate::{API_LABEL, Meta, STACK_LABEL, Task, TaskState};
 
 const SHOP: &str = "shop";
+const BACK: StackRollback = StackRollback {
+    to: None,
+    is_forced: false,
+};
+const FORCED: StackRollback = StackRollback {
+    to: None,
+    is_forced: true,
+};
 
 #[test]
 fn an_unchanged_deploy_writes_nothing_and_keeps_the_revision() {
@@ -128,7 +138,13 @@ fn a_rollback_restores_the_stack_before_a_repeated_deploy_and_can_be_undone() {
         (&task.process.command, task.networks[0].network),
         (&good, back.unwrap().id)
     );
-    roll_back(&mut world);
+    roll_back_within(
+        &mut world,
+        StackRollback {
+            to: Some(2),
+            ..BACK
+        },
+    );
     assert_eq!(objects(&world), after);
 }
 
@@ -250,10 +266,11 @@ fn the_history_goes_with_the_last_service() {
     deploy(&mut world, &shop("b"));
     let id = web(&world).id;
     world.decide(|draft| draft.remove::<Service>(id));
-    let (_, text) = world.refusal(|draft| roll_back_stack(draft, SHOP, RollbackScope::OneRelease));
-    assert_eq!(text, "stack shop has no previous revision");
+    let (_, text) = world.refusal(|draft| roll_back_stack(draft, SHOP, BACK));
+    assert!(text.starts_with("stack shop has no earlier good release"));
     converge(&mut world, TaskState::Complete);
     assert_eq!(world.state.all::<StackHistory>().count(), 0);
+    assert_eq!(world.state.all::<SavedRevision>().count(), 0);
 }
 
 #[test]
@@ -294,13 +311,13 @@ fn a_rollback_stops_a_job_that_runs_or_retries() {
         assert!(world.state.all::<Task>().any(|it| it.is_wanted()));
         let known = world.state.tables.tasks.clone();
         let remarks = world
-            .ask(|draft| roll_back_stack(draft, SHOP, RollbackScope::OneRelease))
+            .ask(|draft| roll_back_stack(draft, SHOP, BACK))
             .unwrap();
         converge(&mut world, TaskState::Shutdown);
         let is_old = |task: &Arc<Task>| !task.is_wanted() && known.keys().any(|id| *id == task.id);
         assert!(world.state.all::<Task>().all(is_old), "{end:?} {total}");
         if total == 1 {
-            assert_eq!(remarks, StackRemarks::default());
+            assert_eq!([remarks.warnings, remarks.failures].concat(), [""; 0]);
             assert_eq!(web(&world).spec.task.process.secrets[0].name, "password");
         } else {
             assert!(remarks.warnings[0].starts_with("job web is removed"));
@@ -342,7 +359,7 @@ fn the_rollback_of_one_service_after_a_rotation_points_to_that_of_the_stack() {
     deploy(&mut world, &shop("a"));
     deploy(&mut world, &shop("b"));
     let id = web(&world).id;
-    let (_, text) = world.refusal(|draft| crate::command::roll_back_service(draft, id));
+    let (_, text) = world.refusal(|draft| admit(draft, Verb::Rollback { id, version: None }));
     assert_eq!(
         text,
         "the previous spec cannot be restored: secret not found: password; if a deploy has replaced it, run `netctl stack rollback`"
@@ -374,6 +391,7 @@ fn world() -> World {
     let mut node = node(1);
     node.description = node.description.reporting(&HostNetworks::default(), "");
     world.put(node);
+    world.decide(|draft| draft.raise(formats::Format::NEWEST));
     world
 }
 
@@ -462,21 +480,34 @@ fn step(world: &mut World, wanted: &Revision, step: &DeployStep) -> Vec<String> 
 fn deploy(world: &mut World, wanted: &Revision) -> Vec<String> {
     let first = DeployStep {
         finish: false,
+        hold: new_hold(world),
         ..whole(wanted)
     };
     let warnings = step(world, wanted, &first);
-    step(world, wanted, &finish());
+    step(
+        world,
+        wanted,
+        &DeployStep {
+            hold: first.hold,
+            ..finish()
+        },
+    );
     warnings
+}
+
+/// The identifier by which the steps of one deploy belong together.
+fn new_hold(world: &World) -> Option<Id> {
+    Some(Id::new(u128::from(world.time.0) + 1))
 }
 
 /// Returns the failures.
 fn roll_back(world: &mut World) -> Vec<String> {
-    roll_back_within(world, RollbackScope::OneRelease)
+    roll_back_within(world, BACK)
 }
 
-fn roll_back_within(world: &mut World, scope: RollbackScope) -> Vec<String> {
+fn roll_back_within(world: &mut World, request: StackRollback) -> Vec<String> {
     let remarks = world
-        .ask(|draft| roll_back_stack(draft, SHOP, scope))
+        .ask(|draft| roll_back_stack(draft, SHOP, request))
         .unwrap();
     converge(world, TaskState::Complete);
     if remarks.failures.is_empty() {
@@ -522,8 +553,16 @@ fn web(world: &World) -> Arc<Service> {
     world.state.named("web").cloned().unwrap()
 }
 
+/// The contents of the release that a rollback would restore.
 fn previous(world: &World) -> Option<Revision> {
-    world.state.named::<StackHistory>(SHOP)?.previous.clone()
+    let release = world.state.named::<StackHistory>(SHOP)?.rollback_target()?;
+    Some(
+        world
+            .state
+            .get::<SavedRevision>(release.revision?)?
+            .revision
+            .clone(),
+    )
 }
 
 fn names<T: StackMember>(world: &World) -> Vec<String> {

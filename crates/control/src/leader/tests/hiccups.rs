@@ -98,8 +98,8 @@ fn a_stranded_task_moves_once_its_service_allows_it() {
     let (mut lab, web, first) = lab(pin);
     lab.silence(HOME);
     let version = lab.state.get::<Service>(web).unwrap().meta.version;
-    let (next, rollback) = (spec("web", 1), command::Rollback::None);
-    lab.command(|draft| command::update_service(draft, web, version, next, rollback).unwrap());
+    let next = spec("web", 1);
+    lab.command(|draft| command::update_service(draft, web, version, next).unwrap());
     lab.pass(Duration::from_secs(8));
     assert_eq!(lab.running(web).len(), 1);
     assert_eq!(lab.desired(first), TaskState::Shutdown);
@@ -112,10 +112,10 @@ fn the_replacement_of_another_spec_does_not_start_beside_a_task_that_has_returne
     let (mut lab, web, _) = lab(pin);
     lab.silence(HOME);
     let version = lab.state.get::<Service>(web).unwrap().meta.version;
-    let (mut next, rollback) = (spec("web", 1), command::Rollback::None);
+    let mut next = spec("web", 1);
     pin(&mut next);
     next.task.process.environment.push("NEW=1".to_owned());
-    lab.command(|draft| command::update_service(draft, web, version, next, rollback).unwrap());
+    lab.command(|draft| command::update_service(draft, web, version, next).unwrap());
     lab.pass(Duration::from_secs(2));
     lab.agents.insert(HOME, Assignment::default());
     lab.leader.handle_gossip(HOME, GossipState::Alive);
@@ -205,10 +205,7 @@ fn force(lab: &mut Lab, id: Id) {
     let service = lab.state.get::<Service>(id).unwrap().clone();
     let mut spec = service.spec.clone();
     spec.task.force = 1;
-    lab.command(|it| {
-        command::update_service(it, id, service.meta.version, spec, command::Rollback::None)
-            .unwrap()
-    });
+    lab.command(|it| command::update_service(it, id, service.meta.version, spec).unwrap());
 }
 
 #[test]

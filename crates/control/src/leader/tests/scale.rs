@@ -90,9 +90,7 @@ fn a_service_beyond_a_limit_is_refused_and_a_stored_one_can_shrink() {
     for (replicas, is_accepted) in [(2100, false), (1900, true)] {
         let mut next = large.spec.clone();
         next.mode = model::spec::Mode::Replicated { replicas };
-        let rollback = command::Rollback::None;
-        let updated =
-            lab.command(|draft| command::update_service(draft, large.id, version, next, rollback));
+        let updated = lab.command(|draft| command::update_service(draft, large.id, version, next));
         assert_eq!(updated.is_ok(), is_accepted, "{updated:?}");
     }
 }

@@ -9,8 +9,8 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::command::{Removal, Rollback};
-use crate::testing::with_volumes;
+use crate::command::{CommandError, Observed, Removal, Request, Verb};
+use crate::testing::{put, with_volumes};
 use crate::{MoveProgress, MoveState, Service, Volume, VolumeEvent, VolumeFiles, VolumeReport};
 
 const N1: Id = Id::new(1);
@@ -58,7 +58,55 @@ impl Lab {
         let service = self.state.get::<Service>(id).unwrap().clone();
         let (mut spec, version) = (service.spec.clone(), service.meta.version);
         edit(&mut spec);
-        self.command(|it| command::update_service(it, id, version, spec, Rollback::None).unwrap());
+        self.command(|it| command::update_service(it, id, version, spec).unwrap());
+    }
+
+    /// Gives a single task a second one, with the label that allows it.
+    fn fork(&mut self, id: Id) {
+        self.edit(id, |spec| {
+            spec.mode = Mode::Replicated { replicas: 2 };
+            spec.labels
+                .insert("netd.scope".to_owned(), "node".to_owned());
+        });
+    }
+
+    /// Takes back [`Self::fork`].
+    fn unite(&mut self, id: Id) {
+        self.edit(id, |spec| {
+            spec.mode = Mode::Replicated { replicas: 1 };
+            spec.labels.remove("netd.scope");
+        });
+    }
+
+    /// Creates or updates a service, after nodes have reported these copies of a volume.
+    fn adopt(
+        &mut self,
+        spec: ServiceSpec,
+        volume: &str,
+        copies: Vec<command::FoundCopy>,
+    ) -> Result<Id, CommandError> {
+        let observed = Observed {
+            copies: [(volume.to_owned(), copies)].into(),
+            ..Observed::default()
+        };
+        let request = Request {
+            verb: put(&self.state, spec),
+            forces_data: false,
+            observed: &observed,
+        };
+        self.command(|draft| command::admit(draft, request))
+            .map(|admitted| admitted.id)
+    }
+
+    /// The notes or the refusal that a spec would get.
+    fn findings(&self, spec: &ServiceSpec) -> String {
+        let mut draft = Draft::new(&self.state, self.time, 7);
+        match command::admit(&mut draft, put(&self.state, spec.clone())) {
+            Ok(admitted) => {
+                Vec::from_iter(admitted.notes.iter().map(ToString::to_string)).join("; ")
+            }
+            Err(refusal) => refusal.to_string(),
+        }
     }
 
     fn set(&mut self, node: Id, availability: Availability) {
@@ -188,7 +236,7 @@ fn only_volumes_with_one_writer_have_an_owner() {
 fn a_drain_moves_all_volumes_of_a_task_and_the_services_that_share_them() {
     let mut lab = lab();
     let db = lab.start(database("db", &["data", "wal"]));
-    let backup = lab.start(database("backup", &["wal"]));
+    let backup = lab.start(with(database("backup", &["wal"]), ("netd.writers", "many")));
     assert_eq!(lab.nodes(backup), [N1]);
     lab.set(N1, Availability::Drain);
     lab.report("data", VolumeEvent::Copied(MoveProgress::default()));
@@ -301,13 +349,13 @@ fn a_drain_fits_the_present_specs_and_the_moves_under_way() {
 fn the_last_replica_returns_to_the_owner() {
     let mut lab = lab();
     let db = lab.start(database("db", &["data"]));
-    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 2 });
+    lab.fork(db);
     lab.pass(SECOND);
     lab.set(N1, Availability::Drain);
     lab.pass(SECOND);
     lab.set(N1, Availability::Active);
     assert!(!lab.nodes(db).contains(&N1));
-    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 1 });
+    lab.unite(db);
     lab.pass(2 * SECOND);
     assert_eq!(lab.nodes(db), [N1]);
 }
@@ -318,10 +366,10 @@ fn the_last_replica_waits_for_a_removed_one_on_the_owner() {
     let mut spec = database("db", &["data"]);
     spec.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
     let db = lab.start(spec);
-    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 2 });
+    lab.fork(db);
     lab.pass(SECOND);
     let replicas = lab.running(db);
-    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 1 });
+    lab.unite(db);
     lab.decide();
     let users = &lab.volume("data").users;
     assert_eq!(
@@ -339,7 +387,7 @@ fn the_last_replica_waits_for_a_removed_one_on_the_owner() {
 fn a_lost_volume_is_restored_where_replicas_can_use_it() {
     let mut lab = lab();
     lab.start(database("db", &["data"]));
-    let mut replicas = with_volumes("web", 2, &["data"]);
+    let mut replicas = with(with_volumes("web", 2, &["data"]), ("netd.writers", "many"));
     replicas.task.placement.constraints = vec!["node.hostname==n3".parse().unwrap()];
     lab.start(replicas);
     lab.agents.remove(&N1);
@@ -358,12 +406,7 @@ fn a_reader_adopts_the_only_copy_for_the_writer_that_follows() {
     let mut lab = lab();
     let mut reader = database("backup", &["data"]);
     reader.task.process.container.as_mut().unwrap().mounts[0].is_read_only = true;
-    let copies = [("data".to_owned(), vec![found(N2, false)])].into();
-    let backup = lab.command(|draft| {
-        let id = command::create_service(draft, reader).unwrap();
-        command::adopt_volumes(draft, id, &copies).unwrap();
-        id
-    });
+    let backup = lab.adopt(reader, "data", vec![found(N2, false)]).unwrap();
     let db = lab.start(database("db", &["data"]));
     assert_eq!([lab.nodes(backup), lab.nodes(db)], [[N2], [N2]]);
 }

@@ -43,6 +43,7 @@ fn published(port: i64) -> Published {
         balancing,
         returns: Returns::default(),
         from: model::Sources::default(),
+        is_within_labels: false,
     };
     Published { spec, port }
 }

@@ -42,6 +42,7 @@ fn published() -> Published {
             returns: Returns::Via,
             from: "192.0.2.0/24".parse().unwrap(),
             rate: None,
+            is_within_labels: false,
         },
         port: 8080.try_into().unwrap(),
     }

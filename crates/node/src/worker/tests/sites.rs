@@ -211,6 +211,7 @@ impl Sites {
             returns: Returns::Via,
             from: Sources::default(),
             rate: None,
+            is_within_labels: false,
         }];
         self.ask(|draft| command::create_service(draft, spec))
             .unwrap();
@@ -267,6 +268,7 @@ impl Sites {
                 balancing: balancing(),
                 returns: Returns::Via,
                 from: from.clone(),
+                is_within_labels: false,
             });
         }
         self.ask(|draft| command::create_service(draft, spec))

@@ -22,7 +22,7 @@ async fn a_stack_is_planned_deployed_rotated_and_rolled_back() {
     assert_eq!(
         status(
             &client
-                .roll_back_stack("shop", None, false)
+                .roll_back_stack("shop", None, false, None)
                 .await
                 .unwrap_err()
         ),
@@ -50,7 +50,10 @@ async fn a_stack_is_planned_deployed_rotated_and_rolled_back() {
     assert_eq!(field.new, "key.v2");
     assert!(client.stacks().await.unwrap()[0].can_roll_back);
 
-    let report = client.roll_back_stack("shop", None, false).await.unwrap();
+    let report = client
+        .roll_back_stack("shop", None, false, None)
+        .await
+        .unwrap();
     assert_eq!(summary(&report), ["rotate key", "update web"]);
     assert_eq!(
         client.plan_stack("shop", &first).await.unwrap(),

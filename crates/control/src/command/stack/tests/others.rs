@@ -1,54 +1,16 @@
 //! Deploys beside other clients, and beside services that the files have lost.
 
-use std::time::Duration;
-
 use super::*;
-use crate::command::{Rollback, update_service};
+use crate::command::update_service;
 use crate::testing::with_volumes;
 
 pub(super) fn change_web(world: &mut World, change: impl FnOnce(&mut ServiceSpec)) {
-    let (web, before) = (web(world), world.state.clone());
+    let web = web(world);
     let mut spec = web.spec.clone();
     change(&mut spec);
-    world.decide(|draft| {
-        update_service(draft, web.id, web.meta.version, spec, Rollback::None).unwrap();
-        note_other_client(draft, &before);
-    });
-}
-
-#[test]
-fn a_rollback_does_not_skip_the_release_of_another_client() {
-    let mut world = world();
-    deploy(&mut world, &shop("a"));
-    deploy(&mut world, &shop("b"));
-    change_web(&mut world, |it| it.mode = Mode::Replicated { replicas: 2 });
-    assert_eq!(roll_back(&mut world), [""; 0]);
-    change_web(&mut world, |it| {
-        it.task.process.hostname = Some("third".to_owned())
-    });
-    let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
-    assert!(text.starts_with("another client has changed web"), "{text}");
     world
-        .ask(|it| roll_back_stack(it, SHOP, RollbackScope::Any))
+        .ask(|draft| update_service(draft, web.id, web.meta.version, spec))
         .unwrap();
-    assert_eq!(web(&world).spec.task.process.hostname, None);
-}
-
-#[test]
-fn a_rollback_does_not_keep_off_a_restriction_that_another_client_has_lifted() {
-    let (mut world, from) = (world(), model::spec::policy::FROM);
-    for mut release in ["a", "b"].map(shop) {
-        let labels = &mut release.services[0].labels;
-        labels.insert(from.to_owned(), "none".to_owned());
-        deploy(&mut world, &release);
-    }
-    change_web(&mut world, |it| drop(it.labels.remove(from)));
-    let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
-    assert!(text.starts_with("another client has changed web"), "{text}");
-    world
-        .ask(|it| roll_back_stack(it, SHOP, RollbackScope::Any))
-        .unwrap();
-    assert_eq!(web(&world).spec.any_label(from), Some("none"));
 }
 
 #[test]
@@ -83,45 +45,6 @@ pub(super) fn revision(services: Vec<ServiceSpec>) -> Revision {
         services: services.into_iter().map(own).collect(),
         ..Revision::default()
     }
-}
-
-#[test]
-fn docker_cannot_create_a_renamed_writer_beside_the_old_one() {
-    let mut world = world();
-    deploy(
-        &mut world,
-        &revision(vec![with_volumes("db", 1, &["data"])]),
-    );
-    let mut new = revision(vec![with_volumes("postgres", 1, &["data"])])
-        .services
-        .remove(0);
-    new.docker = "{}".into();
-    let (_, text) = world.refusal(|it| check_successor(it, &new, None));
-    assert!(text.contains("would write volume data beside db"), "{text}");
-    new.task.process.command = vec!["backup".to_owned()];
-    world.ask(|it| check_successor(it, &new, None)).unwrap();
-}
-
-#[test]
-fn one_docker_process_may_create_two_writers_but_the_next_one_may_not() {
-    let by_docker = |name| ServiceSpec {
-        docker: "{}".into(),
-        labels: labels(),
-        ..with_volumes(name, 1, &["data"])
-    };
-    let mut world = world();
-    world
-        .ask(|it| crate::command::create_service(it, by_docker("db")))
-        .unwrap();
-    world.wait(Duration::from_secs(2));
-    let check = |seconds| {
-        move |it: &mut Draft| {
-            check_successor(it, &by_docker("pg"), Some(Duration::from_secs(seconds)))
-        }
-    };
-    world.ask(check(3)).unwrap();
-    let (_, text) = world.refusal(check(1));
-    assert!(text.contains("beside db"), "{text}");
 }
 
 #[test]
@@ -182,7 +105,7 @@ pub(super) fn release(name: &str) -> Revision {
     revision(vec![web])
 }
 
-fn running_release(world: &World) -> String {
+pub(super) fn running_release(world: &World) -> String {
     web(world).spec.task.process.hostname.clone().unwrap()
 }
 
@@ -205,13 +128,10 @@ fn a_repeated_rollback_goes_on_with_one_that_has_not_finished() {
     let mut world = world();
     deploy(&mut world, &release("good"));
     deploy(&mut world, &release("bad"));
-    world
-        .ask(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease))
-        .unwrap();
-    roll_back_within(&mut world, RollbackScope::Any);
+    world.ask(|it| roll_back_stack(it, SHOP, BACK)).unwrap();
+    roll_back_within(&mut world, FORCED);
     assert_eq!(running_release(&world), "good");
-    roll_back(&mut world);
-    assert_eq!(running_release(&world), "bad");
+    world.refusal(|draft| roll_back_stack(draft, SHOP, BACK));
 }
 
 #[test]
@@ -254,11 +174,9 @@ fn a_rollback_stops_no_service_whose_earlier_release_cannot_run() {
         if is_taken {
             world.put(service(9, "old", 1));
         }
-        let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
+        let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, BACK));
         assert!(text.contains("cannot run"), "{text}");
-        world
-            .ask(|it| roll_back_stack(it, SHOP, RollbackScope::Any))
-            .unwrap();
+        world.ask(|it| roll_back_stack(it, SHOP, FORCED)).unwrap();
     }
 }
 
@@ -277,7 +195,7 @@ fn a_service_that_cannot_be_restored_is_a_failure() {
         },
     );
     world.put(service(9, "old", 1));
-    let failures = roll_back_within(&mut world, RollbackScope::Any);
+    let failures = roll_back_within(&mut world, FORCED);
     assert!(
         failures[0].starts_with("not restored: service old exists"),
         "{failures:?}"
@@ -286,19 +204,6 @@ fn a_service_that_cannot_be_restored_is_a_failure() {
     world.decide(|it| it.remove::<Service>(Id::new(9)));
     assert_eq!(roll_back(&mut world), [""; 0]);
     assert_eq!(names::<Service>(&world), ["old", "web"]);
-}
-
-#[test]
-fn a_deploy_that_has_changed_nothing_is_not_rolled_back() {
-    let mut world = world();
-    deploy(&mut world, &release("first"));
-    deploy(&mut world, &release("second"));
-    step(&mut world, &release("second"), &only("web"));
-    let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
-    assert!(text.contains("before it changed the release"), "{text}");
-    deploy(&mut world, &release("third"));
-    roll_back(&mut world);
-    assert_eq!(running_release(&world), "second");
 }
 
 #[test]
@@ -320,24 +225,6 @@ fn only_the_services_whose_place_is_needed_are_pruned_early() {
 }
 
 #[test]
-fn a_restriction_that_the_files_lack_is_warned_of() {
-    let mut world = world();
-    deploy(&mut world, &shop("a"));
-    let id = web(&world).id;
-    world.decide(|draft| {
-        draft.change(id, |it: &mut Service| {
-            it.spec
-                .labels
-                .insert("netd.allow.from".to_owned(), "api".to_owned());
-        });
-    });
-    assert_eq!(
-        deploy(&mut world, &shop("a")),
-        ["service web loses the restriction netd.allow.from"]
-    );
-}
-
-#[test]
 fn a_failed_release_that_another_client_has_not_repaired_is_not_returned_to() {
     let mut world = world();
     deploy(&mut world, &release("good"));
@@ -349,27 +236,8 @@ fn a_failed_release_that_another_client_has_not_repaired_is_not_returned_to() {
         world.decide(|it| it.change(task.id, |it: &mut Task| it.status.state = TaskState::Failed));
     }
     deploy(&mut world, &release("last"));
-    roll_back_within(&mut world, RollbackScope::Any);
+    roll_back_within(&mut world, FORCED);
     assert_eq!(running_release(&world), "good");
-}
-
-#[test]
-fn docker_cannot_start_the_writer_of_another_stack_again_unless_a_label_says_so() {
-    let mut world = world();
-    deploy(
-        &mut world,
-        &revision(vec![with_volumes("db", 1, &["data"])]),
-    );
-    let mut new = with_volumes("green_db", 1, &["data"]);
-    (new.docker, new.labels) = (
-        "{}".into(),
-        [(STACK_LABEL.to_owned(), "green".to_owned())].into(),
-    );
-    let (_, text) = world.refusal(|it| check_successor(it, &new, None));
-    assert!(text.contains("would write volume data beside db"), "{text}");
-    new.labels
-        .insert("netd.writers".to_owned(), "many".to_owned());
-    world.ask(|it| check_successor(it, &new, None)).unwrap();
 }
 
 #[test]
@@ -412,14 +280,4 @@ fn a_rollback_keeps_the_replicas_and_labels_that_other_clients_have_set() {
         (web(&world).spec.mode, &web(&world).spec.labels),
         (before.mode, &before.labels)
     );
-}
-
-#[test]
-fn a_rollback_to_the_running_release_is_refused() {
-    let mut world = world();
-    deploy(&mut world, &release("good"));
-    step(&mut world, &release("failed"), &only("web"));
-    deploy(&mut world, &release("good"));
-    let (_, text) = world.refusal(|it| roll_back_stack(it, SHOP, RollbackScope::OneRelease));
-    assert!(text.contains("is the one that runs"), "{text}");
 }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::UpdateState;
+use crate::testing::{with_directory, with_stated_tie};
 
 fn tied(mut spec: ServiceSpec, node: &str) -> ServiceSpec {
     spec.task.placement.constraints = vec![format!("node.hostname=={node}").parse().unwrap()];
@@ -38,10 +39,13 @@ fn the_constraints_of_a_service_without_tasks_move_no_volume() {
 #[test]
 fn an_empty_copy_does_not_part_the_volumes_of_a_task() {
     let mut lab = lab();
-    let db = lab.start(database("db", &["data"]));
-    lab.edit(db, |it| *it = database("db", &["data", "log"]));
-    let copies = [("log".to_owned(), vec![found(N2, true)])].into();
-    lab.command(|it| command::adopt_volumes(it, db, &copies).unwrap());
+    lab.start(database("db", &["data"]));
+    lab.adopt(
+        database("db", &["data", "log"]),
+        "log",
+        vec![found(N2, true)],
+    )
+    .unwrap();
     lab.pass(2 * SECOND);
     assert_eq!(lab.volume("log").owner, Some(N1));
 }
@@ -127,7 +131,16 @@ fn a_scale_does_not_resume_a_paused_update() {
     lab.edit(web, |it| it.mode = Mode::Replicated { replicas: 3 });
     lab.pass(10 * SECOND);
     assert!(lab.running(web).iter().any(|it| it.spec.force == 0));
-    lab.command(|it| command::roll_back_service(it, web).unwrap());
+    lab.command(|it| {
+        command::admit(
+            it,
+            Verb::Rollback {
+                id: web,
+                version: None,
+            },
+        )
+        .unwrap()
+    });
     lab.pass(20 * SECOND);
     assert_eq!(
         Vec::from_iter(lab.running(web).iter().map(|it| it.spec.force)),
@@ -169,7 +182,7 @@ fn an_update_of_replicas_warns_of_their_unnamed_volumes() {
     let db = lab.start(spec.clone());
     lab.command(|it| crate::volumes::unnamed::note(it, db, &["/data".to_owned()]));
     spec.task.force = 1;
-    assert!(command::volume_warnings(&lab.state, &spec, &[])[0].contains("empty volumes at /data"));
+    assert!(lab.findings(&spec).contains("empty volumes at /data"));
 }
 
 #[test]
@@ -223,52 +236,21 @@ fn a_bad_release_that_comes_with_a_move_is_rolled_back() {
 
 #[test]
 fn a_service_keeps_its_directory_and_its_task_when_its_node_is_renamed() {
-    let (mut lab, mut spec) = (lab(), tied(database("db", &["data"]), "n1"));
-    spec.labels
-        .insert(ServiceSpec::DATA_DIRS.to_owned(), "node".to_owned());
-    let mount = &mut spec.task.process.container.as_mut().unwrap().mounts[0];
-    mount.source = Source::Bind {
-        path: "/srv/data".to_owned(),
-        propagation: None,
-    };
-    mount.creates_source = true;
-    let db = lab.start(spec);
-    assert_eq!(
-        lab.state.get::<Service>(db).unwrap().data_dirs,
-        ["/srv/data"]
-    );
+    let mut lab = lab();
+    lab.command(|draft| draft.raise(formats::Format::NEWEST));
+    let db = lab.start(with_stated_tie(with_directory("db", "/srv/data"), "n1"));
     let task = lab.running(db)[0].id;
     lab.command(|draft| {
-        draft.change(N1, |it: &mut Node| {
-            "store".clone_into(&mut it.description.hostname)
+        draft.change(N1, |node: &mut Node| {
+            "store".clone_into(&mut node.description.hostname)
         });
-        crate::volumes::directories::follow_rename(draft, "n1", "store");
+        crate::volumes::ties::follow_rename(draft, "n1", "store");
     });
     lab.pass(2 * SECOND);
     assert_eq!(lab.running(db)[0].id, task);
-    lab.edit(db, |it| it.task.force = 1);
+    lab.edit(db, |spec| spec.task.force = 1);
     lab.pass(2 * SECOND);
     assert!(lab.nodes(db) == [N1] && lab.running(db)[0].id != task);
-}
-
-#[test]
-fn docker_is_told_once_that_a_renamed_service_leaves_its_files() {
-    let by_docker = |name| ServiceSpec {
-        docker: "{}".into(),
-        labels: [(crate::STACK_LABEL.to_owned(), "shop".to_owned())].into(),
-        ..with_volumes(name, 1, &[])
-    };
-    let mut lab = lab();
-    let db = lab.start(by_docker("db"));
-    lab.command(|it| crate::volumes::unnamed::note(it, db, &["/data".to_owned()]));
-    lab.pass(SECOND);
-    lab.command(|it| command::remove_service(it, db).unwrap());
-    lab.pass(2 * SECOND);
-    let mut check = |name, age| {
-        lab.command(|it| command::refuse_once(it, &by_docker(name), Some(age * SECOND)))
-    };
-    assert!(check("pg", 3).unwrap().contains("without the files of db"));
-    assert_eq!([check("pg", 1), check("db", 3)], [None, None]);
 }
 
 #[test]
@@ -308,23 +290,17 @@ fn names_that_hide_a_second_writer_or_an_empty_copy_are_warned_of() {
     };
     let mut lab = lab();
     lab.start(on_device("db", "data"));
-    let warning = |spec| command::volume_warnings(&lab.state, &spec, &[]).concat();
+    let warning = |spec| lab.findings(&spec);
     assert!(warning(on_device("pg", "files")).contains("both write volume on device :/export"));
     assert!(warning(database("pg", &["data-{{.Node.Hostname}}"])).contains("has no owner"));
 }
 
 #[test]
 fn a_directory_to_which_a_service_is_tied_is_updated_stop_first() {
-    let (mut lab, mut spec) = (lab(), database("db", &["data"]));
-    let mount = &mut spec.task.process.container.as_mut().unwrap().mounts[0];
-    mount.source = Source::Bind {
-        path: "/srv/db".to_owned(),
-        propagation: None,
-    };
-    mount.creates_source = true;
-    spec.labels
-        .insert(ServiceSpec::DATA_DIRS.to_owned(), "node".to_owned());
-    spec.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
+    let (mut lab, mut spec) = (
+        lab(),
+        with_stated_tie(with_directory("db", "/srv/db"), "n1"),
+    );
     spec.update.order = UpdateOrder::StartFirst;
     let db = lab.start(spec);
     lab.edit(db, |it| it.task.force += 1);
@@ -346,18 +322,18 @@ fn a_local_device_that_any_node_may_get_is_warned_of() {
         options.insert("device".to_owned(), "/srv/db".to_owned());
     }
     assert!(
-        command::volume_warnings(&lab.state, &spec, &[])[0]
+        lab.findings(&spec)
             .contains("/srv/db of the node that gets the first task")
     );
     spec.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
-    assert_eq!(command::volume_warnings(&lab.state, &spec, &[]), [""; 0]);
+    assert_eq!(lab.findings(&spec), "");
 }
 
 #[test]
 fn one_of_several_replicas_stays_with_the_data() {
     let mut lab = lab();
     let db = lab.start(database("db", &["data"]));
-    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 2 });
+    lab.fork(db);
     let mut neighbours = spec("web", 3);
     neighbours.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
     lab.start(neighbours);
@@ -457,11 +433,9 @@ fn a_reader_that_excludes_the_only_copy_is_refused() {
     let (mut lab, mut reader) = (lab(), database("web", &["data"]));
     reader.task.process.container.as_mut().unwrap().mounts[0].is_read_only = true;
     reader.task.placement.constraints = vec!["node.hostname==n1".parse().unwrap()];
-    let copies = [("data".to_owned(), vec![found(N2, false)])].into();
-    let refusal = lab.command(|draft| {
-        let id = command::create_service(draft, reader).unwrap();
-        command::adopt_volumes(draft, id, &copies).unwrap_err()
-    });
+    let refusal = lab
+        .adopt(reader, "data", vec![found(N2, false)])
+        .unwrap_err();
     assert!(
         refusal
             .to_string()

@@ -11,12 +11,13 @@ fn a_new_service_waits_for_the_node_that_has_reported_its_volume() {
     lab.pass(20 * SECOND);
     assert_eq!(command::FoundCopy::reported(&lab.state, N2, "other"), None);
     let copy = command::FoundCopy::reported(&lab.state, N2, "data").unwrap();
-    let copies = [("data".to_owned(), vec![found(N1, true), copy])].into();
-    let db = lab.command(|draft| {
-        let id = command::create_service(draft, database("db", &["data"])).unwrap();
-        command::adopt_volumes(draft, id, &copies).unwrap();
-        id
-    });
+    let db = lab
+        .adopt(
+            database("db", &["data"]),
+            "data",
+            vec![found(N1, true), copy],
+        )
+        .unwrap();
     lab.pass(SECOND);
     assert!(lab.reason(db).starts_with("volume data is on n2"));
     lab.command(|it| command::remove_node(it, N2, Removal::Forced).unwrap());
@@ -27,7 +28,7 @@ fn a_new_service_waits_for_the_node_that_has_reported_its_volume() {
 fn the_replica_on_the_owner_waits_for_it_until_a_drain() {
     let mut lab = lab();
     let db = lab.start(database("db", &["data"]));
-    lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 2 });
+    lab.fork(db);
     lab.pass(SECOND);
     lab.silence(N1);
     lab.pass(60 * SECOND);

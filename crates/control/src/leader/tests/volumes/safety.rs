@@ -89,12 +89,9 @@ fn slots_with_volumes_end_from_the_highest() {
 #[test]
 fn of_several_copies_only_the_one_with_data_is_adopted() {
     let adopt = |copies: Vec<_>| {
-        let (mut lab, copies) = (lab(), [("data".to_owned(), copies)].into());
-        let adopted = lab.command(|draft| {
-            let id = command::create_service(draft, database("db", &["data"]))?;
-            command::adopt_volumes(draft, id, &copies)
-        });
-        adopted.map(|()| lab.volume("data").owner)
+        let mut lab = lab();
+        let adopted = lab.adopt(database("db", &["data"]), "data", copies);
+        adopted.map(|_| lab.volume("data").owner)
     };
     assert_eq!(
         adopt(vec![found(N1, true), found(N2, false)]).unwrap(),
@@ -111,18 +108,6 @@ fn volumes_that_a_service_joins_get_one_owner() {
     lab.start(database("db", &["data"]));
     lab.start(database("files", &["uploads"]));
     assert_eq!(lab.volume("data").owner, lab.volume("uploads").owner);
-}
-
-#[test]
-fn a_second_writer_is_warned_of_unless_a_label_states_it() {
-    let mut lab = lab();
-    lab.start(database("db", &["data"]));
-    let warnings = |spec| command::volume_warnings(&lab.state, &spec, &[]);
-    let second = database("second", &["data"]);
-    assert!(
-        warnings(second.clone())[0].starts_with("services second and db both write volume data")
-    );
-    assert_eq!(warnings(with(second, ("netd.writers", "many"))), [""; 0]);
 }
 
 #[test]
@@ -154,7 +139,7 @@ fn each_change_that_leaves_an_unnamed_volume_behind_is_warned_of() {
     let warnings = |change: fn(&mut ServiceSpec)| {
         let mut spec = database("db", &[]);
         change(&mut spec);
-        command::volume_warnings(&lab.state, &spec, &[]).join("; ")
+        lab.findings(&spec)
     };
     assert_eq!(warnings(|it| it.task.force += 1), "");
     for text in [
@@ -250,8 +235,8 @@ fn a_gap_in_the_slots_is_warned_of_when_they_get_volumes() {
     let first = lab.state.tasks_of(db).next().unwrap().id;
     lab.command(|it| it.remove::<Task>(first));
     lab.edit(db, |it| it.mode = Mode::Replicated { replicas: 1 });
-    let warnings = command::volume_warnings(&lab.state, &database("db", &["s{{.Task.Slot}}"]), &[]);
-    assert!(warnings[0].contains("has a task in slot 2"), "{warnings:?}");
+    let warnings = lab.findings(&database("db", &["s{{.Task.Slot}}"]));
+    assert!(warnings.contains("has a task in slot 2"), "{warnings:?}");
 }
 
 #[test]
@@ -334,8 +319,8 @@ fn files_that_new_tasks_lack_or_find_covered_are_warned_of() {
             Vec::from_iter(unnamed.map(str::to_owned)),
         );
         lab.command(|it| crate::volumes::unnamed::note(it, id, &paths));
-        assert_eq!(command::volume_warnings(&lab.state, &before, &[]), [""; 0]);
-        let warnings = command::volume_warnings(&lab.state, &after, &[]).join("; ");
+        assert_eq!(lab.findings(&before), "");
+        let warnings = lab.findings(&after);
         assert!(warnings.contains(expected), "{warnings}");
     }
 }
@@ -347,8 +332,8 @@ fn a_reader_cannot_exclude_the_owner_of_its_volume() {
     let mut web = reader(1);
     lab.start(web.clone());
     web.task.placement.constraints = on("n2");
-    let refusal = command::check_obstacles(&lab.state, &lab.state, &web).unwrap_err();
-    assert!(refusal.to_string().contains("constraints of web exclude"));
+    let refusal = lab.findings(&web);
+    assert!(refusal.contains("constraints of web exclude"));
 }
 
 #[test]
@@ -378,8 +363,8 @@ fn an_update_that_needs_a_move_stops_no_task_before_that() {
     let db = lab.start(spec.clone());
     (spec.task.placement.constraints, spec.task.force) = (on("n3"), 1);
     lab.set(N3, Availability::Pause);
-    let refusal = command::check_obstacles(&lab.state, &lab.state, &spec).unwrap_err();
-    assert!(refusal.to_string().contains("paused, drained or down"));
+    let refusal = lab.findings(&spec);
+    assert!(refusal.contains("paused, drained or down"));
     lab.set(N3, Availability::Active);
     lab.edit(db, |it| *it = spec);
     lab.pass(SECOND);

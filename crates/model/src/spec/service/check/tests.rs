@@ -25,6 +25,7 @@ fn port(number: i64, protocol: Protocol) -> PublishSpec {
         balancing: balancing(),
         returns: Returns::Via,
         from: Sources::default(),
+        is_within_labels: false,
     }
 }
 

@@ -1,0 +1,263 @@
+//! A row for each code: a request that gets it, and a similar one that does not.
+
+use model::edge::ForwardedPorts;
+use model::spec::policy::{ANY, FROM, TO};
+
+use super::*;
+use crate::object::FloatingAddress;
+
+type Row = (Code, fn(&mut World) -> [Vec<Code>; 2]);
+
+/// Runs the services that are there `before`, and returns the codes of two specs.
+fn after(world: &mut World, before: &[ServiceSpec], specs: [ServiceSpec; 2]) -> [Vec<Code>; 2] {
+    for spec in before {
+        world.run(spec.clone());
+    }
+    specs.map(|spec| world.codes_of(spec))
+}
+
+fn database(name: &str) -> ServiceSpec {
+    with_volumes(name, 1, &["data"])
+}
+
+fn directory() -> ServiceSpec {
+    with_directory("db", "/srv/db")
+}
+
+fn with_address(mut spec: ServiceSpec) -> ServiceSpec {
+    let labels = &mut spec.task.process.labels;
+    labels.insert(ServiceSpec::ADDRESSES.to_owned(), "10.0.9.9".to_owned());
+    spec
+}
+
+const REFUSALS: &[Row] = &[
+    (Code::DroppedAddress, |world| {
+        world.put(Service::new(
+            Id::new(9),
+            with_address(in_stack(plain("web"))),
+        ));
+        after(
+            world,
+            &[],
+            [by_docker(plain("web")), in_stack(plain("web"))],
+        )
+    }),
+    (Code::DroppedRestriction, |world| {
+        let with = |list| labelled(plain("web"), TO, list);
+        after(world, &[with("none")], [plain("web"), with(ANY)])
+    }),
+    (Code::DroppedWriter, |world| {
+        let files = ["pg", "db"].map(|name| in_stack(database(name)));
+        world.run(files[1].clone());
+        [&files[..1], &files].map(|files| {
+            world.codes(Verb::Deploy {
+                spec: files[0].clone(),
+                files,
+                reruns: false,
+            })
+        })
+    }),
+    (Code::ForkedData, |world| {
+        let two = replicas(2, database("db"));
+        after(
+            world,
+            &[database("db")],
+            [two.clone(), labelled(two, "netd.scope", "node")],
+        )
+    }),
+    (Code::MisspeltRestriction, |world| {
+        after(
+            world,
+            &[],
+            ["com.netd.allow.to", TO].map(|label| labelled(plain("web"), label, "none")),
+        )
+    }),
+    (Code::NoNode, |world| {
+        after(
+            world,
+            &[database("db")],
+            ["n9", "n2"].map(|node| on(node, database("db"))),
+        )
+    }),
+    (Code::OpenPort, |world| {
+        after(
+            world,
+            &[],
+            ["", OFFICE].map(|from| publishing(labelled(plain("web"), FROM, "none"), 80, from)),
+        )
+    }),
+    (Code::OtherFiles, |world| {
+        let relative = |path| with_stated_tie(with_directory("db", path), "n1");
+        after(
+            world,
+            &[relative("/a/data")],
+            [relative("/b/data"), with_directory("db", "/b/data")],
+        )
+    }),
+    (Code::OtherFiles, |world| {
+        let mut bound = database("db");
+        bound.task.process.container.as_mut().unwrap().mounts[0].source = Source::Bind {
+            path: "/srv/db".to_owned(),
+            propagation: None,
+        };
+        world.run(database("db"));
+        let verb = put(&world.state, bound);
+        [world.codes(verb.clone()), world.codes(forced(verb))]
+    }),
+    (Code::SecondWriter, |world| {
+        after(
+            world,
+            &[database("db")],
+            [
+                database("pg"),
+                labelled(database("pg"), "netd.writers", "many"),
+            ],
+        )
+    }),
+    (Code::TiedElsewhere, |world| {
+        after(
+            world,
+            &[directory()],
+            ["n2", "n1"].map(|node| on(node, directory())),
+        )
+    }),
+    (Code::TwinWriter, |world| {
+        let [old, twin, mut backup] = ["db", "pg", "backup"].map(|name| by_docker(database(name)));
+        backup.task.process.command = vec!["backup".to_owned()];
+        after(world, &[old], [twin, backup])
+    }),
+];
+
+const NOTES: &[Row] = &[
+    (Code::AccessChanged, |world| {
+        let with = |list| labelled(plain("web"), TO, list);
+        after(world, &[with("none")], [with(ANY), with("none")])
+    }),
+    (Code::Disruption, |world| {
+        world.run(in_stack(plain("web")));
+        [Mode::Global, Mode::Replicated { replicas: 2 }].map(|mode| {
+            let files = [ServiceSpec {
+                mode,
+                ..in_stack(plain("web"))
+            }];
+            world.codes(Verb::Deploy {
+                spec: files[0].clone(),
+                files: &files,
+                reruns: false,
+            })
+        })
+    }),
+    (Code::ExistingOpenPort, |world| {
+        let network = world
+            .ask(|draft| create_network(draft, NetworkSpec::named("back".parse().unwrap())))
+            .unwrap();
+        let mut open = publishing(labelled(plain("web"), FROM, "none"), 80, "");
+        open.task.networks.push(model::spec::NetworkUse {
+            network,
+            aliases: Vec::new(),
+        });
+        world.put(Service::new(Id::new(9), open.clone()));
+        after(
+            world,
+            &[],
+            [
+                replicas(2, open.clone()),
+                labelled(open, ServiceSpec::PORTS_FROM, OFFICE),
+            ],
+        )
+    }),
+    (Code::FilesChanged, |world| {
+        after(
+            world,
+            &[database("db")],
+            [with_volumes("db", 1, &[]), database("db")],
+        )
+    }),
+    (Code::FilesReturned, |world| {
+        let id = world.run(directory());
+        world.remove(id);
+        after(world, &[], [directory(), with_directory("pg", "/srv/db")])
+    }),
+    (Code::KeptRestriction, |world| {
+        let with = |from| publishing(plain("web"), 80, from);
+        after(world, &[with(OFFICE)], [with(""), with(OFFICE)])
+    }),
+    (Code::KeptSetting, |world| {
+        let moved = labelled(
+            on("n1", plain("web")),
+            ServiceSpec::ADDED_CONSTRAINTS,
+            "node.hostname==n1",
+        );
+        after(world, &[moved], [plain("web"), on("n2", plain("web"))])
+    }),
+    (Code::NoClient, |world| {
+        let web = labelled(plain("web"), ServiceSpec::PORTS_FROM, OFFICE);
+        after(
+            world,
+            &[],
+            ["203.0.113.0/24", "192.0.2.0/25"].map(|from| publishing(web.clone(), 80, from)),
+        )
+    }),
+    (Code::NoEffect, |world| {
+        after(
+            world,
+            &[],
+            ["netd.algoritm", "team"].map(|label| labelled(plain("web"), label, "none")),
+        )
+    }),
+    (Code::SharedPort, |world| {
+        let with = |name, number| {
+            let mut spec = publishing(plain(name), number, "");
+            spec.endpoint.ports[0].mode = model::PublishMode::Host;
+            spec
+        };
+        let (address, ports) = ([198, 51, 100, 50].into(), ForwardedPorts::All);
+        let floating = FloatingAddress {
+            ports,
+            ..FloatingAddress::default()
+        };
+        world
+            .ask(|draft| crate::command::create_address(draft, address, floating))
+            .unwrap();
+        after(
+            world,
+            &[with("mail", 25)],
+            [with("twin", 25), with("web", 443)],
+        )
+    }),
+    (Code::SharedVolume, |world| {
+        let second = in_stack(database("backup"));
+        after(
+            world,
+            &[in_stack(database("db"))],
+            [second.clone(), labelled(second, "netd.writers", "many")],
+        )
+    }),
+    (Code::TaskWaits, |world| {
+        after(
+            world,
+            &[],
+            ["n9", "n1"].map(|node| on(node, database("db"))),
+        )
+    }),
+    (Code::TieEnded, |world| {
+        world.run(directory());
+        ["n2", "n1"].map(|node| world.codes(forced(put(&world.state, on(node, directory())))))
+    }),
+];
+
+#[test]
+fn each_code_has_a_request_that_gets_it_and_one_that_does_not() {
+    let is_refusal = |code: &Code| code.severity() == crate::command::Severity::Refusal;
+    let mut untested = Vec::from_iter(Code::ALL.iter().map(|(code, ..)| *code));
+    for (code, row) in REFUSALS.iter().chain(NOTES) {
+        let [with, without] = row(&mut cluster());
+        assert!(with.contains(code), "{code:?} is not among {with:?}");
+        assert!(
+            !without.contains(code) && !without.iter().any(is_refusal),
+            "{code:?}: the remedy gets {without:?}"
+        );
+        untested.retain(|other| other != code);
+    }
+    assert_eq!(untested, []);
+}

@@ -1,0 +1,80 @@
+//! Rule 5: a restriction ends only where it is named.
+
+use model::Sources;
+use model::spec::policy::TO;
+
+use super::*;
+use crate::command::change_port_rule;
+use crate::restrictions::ports::{Limits, number, port_rules};
+
+fn web(number: i64, from: &str) -> ServiceSpec {
+    in_stack(publishing(plain("web"), number, from))
+}
+
+fn clients(world: &World, id: Id) -> String {
+    let spec = &world.service(id).spec;
+    let clients = spec.clients(&spec.endpoint.ports[0]);
+    if clients.is_empty() {
+        "all".to_owned()
+    } else {
+        clients.to_string()
+    }
+}
+
+#[test]
+fn the_rule_of_a_number_outlives_deploys_and_services() {
+    for format in [Format::new(9), Format::NEWEST] {
+        let mut world = cluster_of(format);
+        let id = world.run(web(80, OFFICE));
+        for spec in [web(80, ""), in_stack(plain("web")), web(80, "")] {
+            world.run(spec);
+        }
+        assert_eq!(clients(&world, id), OFFICE);
+        world.remove(id);
+        world.decide(|draft| draft.raise(Format::NEWEST));
+        assert_eq!(port_rules(&world.state).len(), 1);
+        let other = world.run(publishing(plain("other"), 80, ""));
+        assert_eq!(clients(&world, other), OFFICE);
+
+        let open = Limits {
+            from: Sources::everyone(),
+            rate: None,
+        };
+        world
+            .ask(|draft| change_port_rule(draft, number(&port(80)).unwrap(), &open))
+            .unwrap();
+        assert_eq!(clients(&world, other), "all");
+        world.remove(other);
+        assert!(port_rules(&world.state).is_empty());
+    }
+}
+
+#[test]
+fn another_number_for_a_restricted_target_has_to_state_its_clients() {
+    let mut world = cluster();
+    world.run(web(80, OFFICE));
+    assert_eq!(world.codes_of(web(81, "")), [Code::OpenPort]);
+    assert!(!world.codes_of(web(81, OFFICE)).contains(&Code::OpenPort));
+}
+
+#[test]
+fn a_rule_and_a_label_both_hold() {
+    let mut world = cluster();
+    let spec = web(80, "192.0.2.0/25,203.0.113.0/24");
+    let id = world.run(labelled(spec, ServiceSpec::PORTS_FROM, OFFICE));
+    assert_eq!(clients(&world, id), "192.0.2.0/25");
+}
+
+#[test]
+fn a_rollback_keeps_the_present_restrictions() {
+    let mut world = cluster();
+    let id = world.run(web(80, ""));
+    world.run(replicas(2, labelled(web(80, OFFICE), TO, "none")));
+    world.admit(Verb::Rollback { id, version: None });
+    let spec = &world.service(id).spec;
+    assert_eq!(
+        (spec.mode, spec.any_label(TO)),
+        (Mode::Replicated { replicas: 1 }, Some("none"))
+    );
+    assert_eq!(clients(&world, id), OFFICE);
+}

@@ -1,0 +1,127 @@
+//! Rule 3: a single task keeps its files.
+
+use model::spec::{Availability, NodeSpec};
+
+use super::*;
+use crate::command::update_node;
+use crate::object::Node;
+
+const N1: Id = Id::new(1);
+const N2: Id = Id::new(2);
+
+fn db() -> ServiceSpec {
+    with_directory("db", "/srv/db")
+}
+
+fn nodes(world: &World, service: Id) -> Vec<Option<Id>> {
+    world.wanted(service).iter().map(|task| task.node).collect()
+}
+
+fn set(world: &mut World, node: Id, availability: Availability) {
+    world.decide(|draft| {
+        draft.change(node, |node: &mut Node| {
+            node.spec.availability = availability
+        })
+    });
+    world.settle();
+}
+
+/// A cluster whose service [`db`] has started on n2, although the scheduler prefers n1.
+fn tied_to_n2() -> (World, Id) {
+    let mut world = cluster();
+    set(&mut world, N1, Availability::Pause);
+    let id = world.run(db());
+    set(&mut world, N1, Availability::Active);
+    (world, id)
+}
+
+#[test]
+fn a_tie_is_no_part_of_the_spec_and_outlasts_restarts_and_removals() {
+    let (mut world, id) = tied_to_n2();
+    assert_eq!(world.service(id).spec, db());
+    world.admit(Verb::Restart(id));
+    assert_eq!(nodes(&world, id), [Some(N2)]);
+    world.remove(id);
+    let other = world.run(with_directory("pg", "/srv/db"));
+    assert_eq!(nodes(&world, other), [Some(N1)]);
+    world.remove(other);
+    let id = world.run(db());
+    assert_eq!(nodes(&world, id), [Some(N2)]);
+}
+
+#[test]
+fn a_tied_task_waits_for_its_node_until_it_is_forced() {
+    let (mut world, id) = tied_to_n2();
+    let node = world.state.get::<Node>(N2).unwrap().clone();
+    let drained = NodeSpec {
+        availability: Availability::Drain,
+        ..node.spec.clone()
+    };
+    let (_, text) = world.refusal(|draft| update_node(draft, N2, node.meta.version, drained));
+    assert!(text.contains("cannot leave (db)"), "{text}");
+    set(&mut world, N2, Availability::Drain);
+    assert_eq!(nodes(&world, id), [None]);
+    assert!(
+        world.wanted(id)[0]
+            .status
+            .error
+            .starts_with("directory /srv/db is on n2, which is drained")
+    );
+    world.admit(forced(put(&world.state, db())));
+    assert_eq!(nodes(&world, id), [Some(N1)]);
+    assert_eq!(world.service(id).ties[0].node, "n1");
+}
+
+#[test]
+fn only_the_data_of_a_single_task_hinders_a_scale() {
+    let table = [
+        (db(), &[][..], true),
+        (db(), &[0], true),
+        (with_volumes("db", 1, &["data"]), &[0], true),
+        (with_volumes("db", 1, &["data{{.Task.Slot}}"]), &[], false),
+        (with_volumes("db", 1, &[]), &[], false),
+        (labelled(db(), "netd.scope", "node"), &[], false),
+        (replicas(2, db()), &[], false),
+        (replicas(2, db()), &[0], false),
+        (replicas(2, with_volumes("db", 1, &["data"])), &[0], false),
+    ];
+    for (row, (spec, earlier, is_refused)) in table.into_iter().enumerate() {
+        let mut world = cluster();
+        let id = world.run(spec);
+        let scale = |replicas| Verb::Scale {
+            id,
+            replicas,
+            keeps_previous: false,
+        };
+        for replicas in earlier {
+            world.admit(scale(*replicas));
+        }
+        assert_eq!(
+            world.codes(scale(3)).contains(&Code::ForkedData),
+            is_refused,
+            "row {row}"
+        );
+    }
+}
+
+#[test]
+fn the_upgrade_turns_stated_ties_into_records_and_adds_none() {
+    let mut world = cluster_of(Format::new(9));
+    let stated = world.run(with_stated_tie(db(), "n2"));
+    let absolute = world.run(with_directory("pg", "/srv/pg"));
+    assert!(world.service(stated).spec.is_pinned());
+    let tasks = [stated, absolute].map(|id| world.wanted(id)[0].id);
+    world.decide(|draft| draft.raise(Format::NEWEST));
+    world.settle();
+    assert_eq!([stated, absolute].map(|id| world.wanted(id)[0].id), tasks);
+    assert_eq!(world.service(stated).spec, db());
+    assert_eq!(world.service(stated).holding_ties()[0].node, "n2");
+    assert_eq!(world.service(absolute).ties, []);
+    assert!(
+        !world
+            .admit(put(&world.state, with_stated_tie(db(), "n2")))
+            .is_changed
+    );
+    world.admit(Verb::Restart(stated));
+    assert_eq!(nodes(&world, stated), [Some(N2)]);
+}
