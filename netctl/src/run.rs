@@ -30,6 +30,7 @@ mod gossip;
 mod host;
 mod image;
 mod input;
+mod lifts;
 mod line;
 mod login;
 mod logs;

@@ -3,11 +3,12 @@
 //! Decisions use only the present records. This module translates at their edges: a tie was a constraint, the rule of an
 //! unpublished port a note in the history of its stack, and the releases were one previous revision.
 
-use model::spec::{PublishSpec, ServiceSpec};
+use model::spec::{Constraint, PublishSpec, ServiceSpec};
 
 use crate::draft::Draft;
-use crate::object::{Outcome, SavedRevision, Service, StackHistory, Tie, stack_of};
+use crate::object::{Outcome, SavedRevision, Service, StackHistory, Task, Tie, stack_of};
 use crate::state::State;
+use crate::volumes::claim::written_paths;
 use crate::volumes::ties;
 
 /// Turns the constraints of ties into records, when the format has been raised. Tasks stay as they are.
@@ -47,8 +48,72 @@ pub(crate) fn store_ties(spec: &mut ServiceSpec, all: Vec<Tie>) {
     if !spec.is_pinned() {
         spec.task.placement.constraints.push(constraint);
     }
-    spec.labels
-        .insert(ServiceSpec::DATA_DIRS.to_owned(), "node".to_owned());
+    spec.labels.insert(
+        ServiceSpec::DATA_DIRS.to_owned(),
+        ties::ALL_TARGETS.to_owned(),
+    );
+}
+
+/// Notes that a task has started with the directories to which its service is tied.
+pub(crate) fn note_directories(draft: &mut Draft, task: &Task) {
+    let service = draft.get::<Service>(task.service);
+    let Some(service) = service.filter(|service| service.spec.tie().is_some()) else {
+        return;
+    };
+    let paths = written_paths(&task.spec).map(str::to_owned);
+    let new = Vec::from_iter(paths.filter(|path| !service.data_dirs.contains(path)));
+    if !new.is_empty() {
+        draft.change(task.service, |service: &mut Service| {
+            service.data_dirs.splice(..0, new);
+            service.data_dirs.truncate(ties::MAX_TIES);
+        });
+    }
+}
+
+/// Keeps services tied to a node whose host name has changed.
+pub(crate) fn follow_rename(draft: &mut Draft, old: &str, new: &str) {
+    let is_old = |pin: &Constraint| pin.value.eq_ignore_ascii_case(old);
+    let tied = draft
+        .all::<Service>()
+        .filter(|service| service.spec.tie().is_some_and(is_old));
+    for id in Vec::from_iter(tied.map(|service| service.id)) {
+        draft.change(id, |service: &mut Service| {
+            let specs = service
+                .previous
+                .as_deref_mut()
+                .into_iter()
+                .chain([&mut service.spec]);
+            let pins = specs.flat_map(|spec| &mut spec.task.placement.constraints);
+            pins.filter(|pin| is_old(pin))
+                .for_each(|pin| new.clone_into(&mut pin.value));
+            service.generation += 1;
+        });
+    }
+    let histories = draft.all::<StackHistory>();
+    let histories = histories.filter(|history| history.removed_ties.values().any(is_old));
+    for id in Vec::from_iter(histories.map(|history| history.id)) {
+        draft.change(id, |history: &mut StackHistory| {
+            let pins = history.removed_ties.values_mut().filter(|pin| is_old(pin));
+            pins.for_each(|pin| new.clone_into(&mut pin.value));
+        });
+    }
+}
+
+/// Lets the ports of a spec admit only the clients and rates that its labels do, too. In format 9 they replace the labels.
+pub(crate) fn store_limits(spec: &mut ServiceSpec) {
+    for index in 0..spec.endpoint.ports.len() {
+        let port = &spec.endpoint.ports[index];
+        if port.is_within_labels {
+            let from = if port.from.is_empty() {
+                port.from.clone()
+            } else {
+                spec.clients(port)
+            };
+            let rate = port.rate.and(spec.rate(port));
+            let port = &mut spec.endpoint.ports[index];
+            (port.from, port.rate, port.is_within_labels) = (from, rate, false);
+        }
+    }
 }
 
 /// Notes the ties of a service that is removed from its stack.
@@ -131,9 +196,9 @@ pub(crate) fn store_releases(draft: &mut Draft, stack: &str) {
         .and_then(|release| release.revision);
     let saved = target.and_then(|id| draft.get::<SavedRevision>(id));
     history.previous = saved.map(|saved| saved.revision.clone());
-    history.is_deploying = history
-        .release(history.running)
-        .is_some_and(|release| !matches!(release.outcome, Outcome::Good | Outcome::Settling));
+    history.is_deploying = history.release(history.running).is_some_and(|release| {
+        release.deploy.is_some() || !matches!(release.outcome, Outcome::Good | Outcome::Settling)
+    });
     history.running = 0;
     for revision in history
         .releases

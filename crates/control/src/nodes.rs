@@ -12,9 +12,10 @@ use model::Id;
 use model::spec::ClusterSpec;
 
 use crate::draft::Draft;
+use crate::format9;
 use crate::object::{Description, Kind, Node, NodeState, Origin, Reachability};
 use crate::time::Time;
-use crate::volumes::ties::follow_rename;
+use crate::volumes::ties;
 
 /// Time without a heartbeat after which gossip decides that a node is dead.
 const GOSSIP_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -156,8 +157,10 @@ impl Nodes {
                     next.description.hostname.clone(),
                 );
                 draft.put(next);
-                if *old != new {
-                    follow_rename(draft, old, &new);
+                let is_named = |node: &std::sync::Arc<Node>| node.description.hostname == *old;
+                if *old != new && !old.is_empty() && !draft.all::<Node>().any(is_named) {
+                    ties::follow_rename(draft, old, &new);
+                    format9::follow_rename(draft, old, &new);
                 }
                 self.updates.insert(id, update);
             }

@@ -83,18 +83,21 @@ pub(crate) fn set_outcome(draft: &mut Draft, history: Id, outcome: Outcome) {
 }
 
 /// Gives the running release its last outcome, since a deploy or a rollback replaces it. `state` still has its tasks.
-pub(crate) fn conclude(history: &mut StackHistory, state: &State) {
+pub(crate) fn conclude(history: &mut StackHistory, state: &State, now: Time) {
     let verdict = judge(state, history);
     history.is_rolling_back = false;
+    history.forget_refusal();
     let Some(release) = history.running_mut() else {
         return;
     };
     release.deploy = None;
     match (verdict, &release.outcome) {
-        (Some(Verdict::Works(_)), _) => release.outcome = Outcome::Good,
+        (Some(Verdict::Works(since)), _) if since.after(SETTLING) <= now => {
+            release.outcome = Outcome::Good
+        }
         (Some(Verdict::Failed(reason)), _) => release.outcome = Outcome::Failed(reason),
         (_, Outcome::Applying | Outcome::Settling) => release.outcome = Outcome::Unfinished,
-        (Some(Verdict::Pending) | None, _) => {}
+        (Some(Verdict::Works(_) | Verdict::Pending) | None, _) => {}
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use model::Id;
 
 use crate::draft::Draft;
+use crate::format9;
 use crate::object::{Task, TaskState, TaskStatus};
 use crate::time::Time;
 use crate::volumes::{ties, unnamed};
@@ -49,7 +50,10 @@ impl Reports {
                     task.status = merged(&task.status, reported, now)
                 });
             }
-            ties::note(draft, &task, &reported.directories);
+            if reported.state == TaskState::Running || !reported.directories.is_empty() {
+                ties::note(draft, &task, &reported.directories);
+                format9::note_directories(draft, &task);
+            }
             unnamed::note(draft, task.service, &reported.unnamed_volumes) || is_newer
         });
     }

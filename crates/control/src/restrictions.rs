@@ -36,7 +36,7 @@ pub(crate) fn keep(
     present: Option<&Service>,
     earlier: &mut ServiceSpec,
 ) -> Vec<&'static str> {
-    let mut kept = Vec::new();
+    let (mut kept, had_policy) = (Vec::new(), earlier.any_label(FROM).is_some());
     if let Some(present) = present.map(|service| &service.spec) {
         // A service without the mode enforces its lists.
         let mode = present
@@ -49,6 +49,7 @@ pub(crate) fn keep(
                 kept.push(name);
             }
         }
+        ports::guard_targets(present, earlier, !had_policy && kept.contains(&FROM));
     }
     ports::restore(state, present, earlier);
     kept

@@ -23,8 +23,8 @@ services:
   $1: {image: "web:1", ports: [{published: 8200, target: 80, mode: $2}], deploy: {replicas: 0, placement: {constraints: [node.hostname==n3]}}}
 END
 }
-deploy old ingress >&2
-refuses 'does not reach shop_new' deploy new host
+deploy web ingress >&2
+deploy web host 2>&1 | grep 'does not reach shop_web' >&2
 netctl address rm "$address" >&2
 
 # Only n1 has the interface.

@@ -30,10 +30,9 @@ fetch_without_netd() {
 }
 eventually fetch_without_netd
 
-# A refused rename keeps the service up, and restricted.
+# A deploy drops no restriction, however often it is repeated. A new name gets what its file says.
 eventually update shop_web --label-add netd.allow.to=none
-refuses 'loses the restriction*removal of shop_web is undone' deploy site
-eventually fetch web
+for _ in 1 2; do refuses 'would lose the restriction netd.allow.to' deploy web; done
 prints none service shop_web '{{index .Spec.Labels "netd.allow.to"}}'
 deploy site >&2
 eventually fetch site
@@ -52,7 +51,7 @@ netctl service update --detach --env-add A=1 edge 2>&1 | grep 'still serve port 
 # A restricted target gets no more clients that way.
 create admin --label netd.ports.from=203.0.113.9 --publish 8001:8080 --update-order start-first web:1
 runs admin 1
-update admin --label-rm netd.ports.from --publish-rm 8080 --publish-add 8001:7778 --reserve-memory 900T
+update admin --label-add netd.ports.from=any --publish-rm 8080 --publish-add 8001:7778 --reserve-memory 900T
 eventually prints '*7778*' netctl port ls
 refuses '' page 8001
 

@@ -298,7 +298,7 @@ labels_are_for_new_volumes() {
     create store --mount src=store,dst=/data web:1
     runs store 1
     task=$(running store '{{.ID}}')
-    update store --mount-add src=store,dst=/data,volume-label=kind=late --replicas 2
+    update store --mount-add src=store,dst=/data,volume-label=kind=late --label-add netd.scope=node --replicas 2
     runs store 2
     prints '*"kind":"late"*' service store '{{json .Spec.TaskTemplate.ContainerSpec.Mounts}}'
     prints running docker inspect --format '{{.DesiredState}}' "$task"

@@ -231,7 +231,7 @@ fn restrict_and_drain(name: &str, after_loss: fn(&mut Lab) -> Result<()>) -> Res
     lab.kill("n2")?;
     after_loss(&mut lab)?;
     wait::until(LOST, "n2 is down", || has(&lab, "node ls", "down"))?;
-    let update = "service update --detach --allow-from-add=none --publish-rm=8080 --publish-add=8081:8080 db";
+    let update = "service update --detach --allow-from-add=none --publish-rm=8080 --publish-add=published=8081,target=8080,from=any db";
     let warnings = run(&lab, update)?;
     assert!(warnings.contains("keep their network policy"), "{warnings}");
     wait::until(REPLACED, "the port has changed", || {

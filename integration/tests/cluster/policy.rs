@@ -114,6 +114,8 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         soon gets shop_api db
         soon netctl service update -d --label-rm netd.allow.from shop_db; soon gets shop_near db
         sed -i 's/encrypted: ""/&, com.docker.network.bridge.enable_icc: "false"/' compose.yaml
+        fails 'would lose the restriction netd.allow.to' netctl stack deploy shop
+        sed -i 's/{netd.policy: audit}/{netd.policy: audit, netd.allow.to: any}/' compose.yaml
         netctl stack deploy shop; soon refused shop_api web; soon refused shop_api near; gets shop_web web
         shows 'shop_api +shop_db +8080/tcp +audited' netctl policy denials
         shows '^tunnel +n1 +ok' $netctl --socket $WORKER doctor
@@ -122,7 +124,8 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         shows 'idle stays under audit: no task' netctl policy suggest; grep -q 'netd.policy: audit' shown
         grep -q 'no rule of shop_db names the jobs nightly' shown; netctl service rm nightly
 
-        shows 'does not cover its published port' netctl service update -d --policy enforce --allow-from-add api --publish-add 8099:8080 shop_db
+        fails open-port netctl service update -d --policy enforce --allow-from-add api --publish-add 8099:8080 shop_db
+        netctl service update -d --policy enforce --allow-from-add api --publish-add published=8099,target=8080,from=any shop_db
         from_node() { docker run --rm --network host web:1 timeout 10 wget -qO- http://$1; }
         soon from_node 127.0.0.1:8099
         ingress=$(netctl task inspect shop_db.1 | awk '/^Network ingress/ {sub(",", "", $3); print $3}')
@@ -139,7 +142,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         # The updater may change the service between Docker's reading and writing.
         soon docker service update -d --label-add netd.ports.from=203.0.113.0/24 shop_db
         soon shows '8099.*203.0.113.0/24' netctl port ls
-        soon docker service rollback -d shop_db; shows 'port 8099 of shop_db loses its list' cat soon.err
+        soon docker service rollback -d shop_db; shows 'keeps netd.ports.from' cat soon.err
 
         netctl service create -d --name auto --replicas 0 --publish target=80 --image web:1; soon shows 30000 netctl service ls
         netctl service update -d --publish-add published=30000,target=80,from=192.0.2.7 auto
@@ -148,14 +151,14 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         netctl service update -d --publish-add published=30001,target=81 auto
         test "$(docker service inspect -f '{{len .Spec.EndpointSpec.Ports}}' auto)" = 2
         shows 'only its last list' netctl service update -d --publish-add target=81,from=192.0.2.8 --publish-add target=81,from=192.0.2.7 auto
-        shows 'another that is open to all' netctl service update -d --publish-add 8098:80 auto
+        fails open-port netctl service update -d --publish-add 8098:80 auto
         shows 'container label netd.policy of idle has no effect' netctl service update -d --container-label-add netd.policy=enforce idle
         deploy() {
             echo "{version: '3.8', services: {$1: {image: 'web:1', ports: ['8097:80'], deploy: {replicas: 0, labels: {$2}}}}}" |
                 docker stack deploy --prune --resolve-image never -c - s
         }
         deploy old 'netd.allow.to: none, netd.ports.from: 192.0.2.0/24'
-        fails 'loses the restriction netd.allow.to' deploy new 'netd.ports.from: 192.0.2.0/23'; soon deploy new 'netd.ports.from: 192.0.2.0/23'
+        fails 'would lose the restriction netd.allow.to' deploy old 'netd.ports.from: 192.0.2.0/23'; soon deploy new 'netd.ports.from: 192.0.2.0/23'
         shows 192.0.2.0/23 netctl service inspect --format '{{json .Spec}}' s_new; not grep 192.0.2.0/24 shown
         shows 'has looked up' netctl service update -d --allow-to-add example.com shop_api
         shows 'add 192.0.2.9 to' netctl service update -d --host-add example.com:192.0.2.9 shop_api
@@ -170,6 +173,9 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
         netctl service update -d --policy enforce --allow-from-add api shop_db
         netctl policy suggest shop | grep -A3 'db: # not under audit' | grep 'netd.allow.from: "api'
         netctl policy suggest shop | grep -A3 '^networks:' | grep 'netd.allow.from: ".*probe'
+        fails dropped-restriction netctl stack deploy shop
+        sed -i 's/encrypted: ""/&, netd.allow.from: any/' compose.yaml
+        for label in allow.from allow.to ports.from; do for name in db api; do netctl service update -d --label-rm netd.$label shop_$name; done; done
         shows 'network shop_app loses the restriction' netctl stack deploy shop
         "#;
     run(&lab, script)?;
@@ -231,6 +237,7 @@ fn policy_holds_in_a_routed_cluster() -> Result<()> {
             "--network=plain",
             "--constraint=node.hostname==n2",
             "--allow-from=container:friend",
+            "--label=netd.ports.from=any",
         ],
     )?;
     let (friend, other) = (

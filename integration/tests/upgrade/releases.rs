@@ -16,6 +16,7 @@ use integration::lab::{Lab, Spec, TIMEOUT};
 use integration::load::{self, Plan, Running};
 use integration::{can_make_labs, command, image, netns, wait};
 
+use crate::cluster::run_in;
 use crate::cluster::writes::Writes;
 
 /// Directory with a build of the release before; `cargo xtask test upgrade` makes it.
@@ -29,8 +30,15 @@ const MARKER: &str = "confidential";
 /// The commit of the release before.
 const COMMIT: &str = "d960d7fb";
 
-/// With containers of a service on an encrypted network, a standalone container on each node, and a
-/// service with a named volume and one that its image declares.
+/// `release N` writes the files of a stack whose service has a relative directory and a port.
+const STACK: &str = r#"
+    release() { echo "services: {wiki: {image: 'shop:1', command: sleep 1d, stop_signal: KILL, environment: [RELEASE=$1],
+        volumes: ['./pages:/data'], ports: ['8090:80']}}" >wiki.yaml; }
+    wiki() { netctl service inspect --format "$1" wiki_wiki; }
+    "#;
+
+/// With containers of a service on an encrypted network, a standalone container on each node, a service
+/// with a named volume and one that its image declares, and a stack with a tie and two releases.
 #[test]
 fn rolling_upgrade_from_d960d7fb() -> Result<()> {
     let Some(mut lab) = old_cluster()? else {
@@ -38,6 +46,7 @@ fn rolling_upgrade_from_d960d7fb() -> Result<()> {
     };
     start_containers(&lab)?;
     start_database(&lab)?;
+    start_stack(&lab)?;
     let namespace = lab.attach("n2", "app", "debug")?.namespace;
     let lookup = ["+short", "@127.0.0.11", "vault", "A"];
     let vip = wait::some(TIMEOUT, "vault has an address", || {
@@ -55,6 +64,7 @@ fn rolling_upgrade_from_d960d7fb() -> Result<()> {
     ensure!(frames.all > 200 && frames.marked == 0, "{frames:?}");
     let after = containers(&lab)?;
     ensure!(after == before, "{before:?} became {after:?}");
+    check_stack(&lab)?;
     // Both volumes move with their files.
     let update = "service update --constraint-rm node.hostname==n5 db";
     lab.netctl("n1", &update.split(' ').collect::<Vec<_>>())?;
@@ -91,6 +101,35 @@ fn start_database(lab: &Lab) -> Result<()> {
     let script = "echo $NODE >>/db/starts; cp /db/starts /data/; exec sleep 10000";
     lab.netctl("n1", &create.split(' ').chain([script]).collect::<Vec<_>>())?;
     wait_starts(lab, "n5", "n5\n")
+}
+
+/// Deploys two releases with the netctl of the release before, and restricts the port in between.
+fn start_stack(lab: &Lab) -> Result<()> {
+    let netctl = old_netd()
+        .context("no earlier build")?
+        .with_file_name("netctl");
+    let script = r"
+        release 1; $earlier stack deploy --data-dirs node -c wiki.yaml wiki
+        $earlier service update --publish-add published=8090,target=80,from=192.0.2.0/24 wiki_wiki
+        release 2; $earlier stack deploy -c wiki.yaml wiki";
+    run_in(
+        lab,
+        &format!("{STACK} earlier={}{script}", netctl.display()),
+    )
+    .map(drop)
+}
+
+/// The constraint has become a tie, the previous revision a release, and the port's clients a rule.
+fn check_stack(lab: &Lab) -> Result<()> {
+    let script = r#"
+        soon eval '[ "$(wiki "{{len .Spec.Task.Placement.Constraints}}")" = 0 ]'
+        [ "$(wiki '{{range .Ties}}{{.Node}}{{end}}')" = n1 ]
+        netctl stack diff -c wiki.yaml wiki >changes; not grep -q wiki_wiki changes
+        netctl stack rollback wiki; wiki '{{json .Spec.Task.Environment}}' | grep RELEASE=1
+        netctl stack rm wiki; netctl port ls | grep '^8090/tcp.*192.0.2.0/24'
+        NETCTL_SOCKET=$PWD/n2.sock netctl stack deploy -c wiki.yaml wiki
+        netctl service ps --format '{{.Node}}' wiki_wiki | grep -x n1"#;
+    run_in(lab, &format!("{STACK}{script}")).map(drop)
 }
 
 fn start_containers(lab: &Lab) -> Result<()> {
@@ -237,7 +276,7 @@ pub(super) fn format(lab: &Lab, node: &str) -> Result<u64> {
 
 fn running_tasks(lab: &Lab) -> Result<BTreeSet<String>> {
     let mut tasks = Vec::new();
-    for service in ["web", "vault", "db"] {
+    for service in ["web", "vault", "db", "wiki_wiki"] {
         tasks.extend(lab.running_tasks(service)?);
     }
     Ok(tasks.iter().map(|task| task["ID"].to_string()).collect())

@@ -133,6 +133,7 @@ async fn create(client: &Client, args: Create) -> Result<String, ClientError> {
     if has_login {
         add_login(&mut spec);
     }
+    super::lifts::adapt(client, [&mut spec.labels].into_iter()).await?;
     client.create_service(&spec).await.map(accepted)
 }
 
@@ -156,6 +157,7 @@ async fn update(client: &Client, update: &Update) -> Result<(String, bool), Clie
         if update.has_image() {
             image::pin(client, &mut spec, before).await?;
         }
+        super::lifts::adapt(client, [&mut spec.labels].into_iter()).await?;
         let change = Change { version, spec };
         client.update_service(&service.id, &change).await
     });

@@ -19,7 +19,7 @@ const RELEASE: &str = "d960d7fb";
 pub(super) const VARIABLE: &str = "NETD_TEST_EARLIER";
 /// The name of the test that uses it, without the commit.
 const TEST: &str = "upgrade::releases::rolling_upgrade_from_";
-const PROGRAMS: [&str; 2] = ["netd", "netd-shim"];
+const PROGRAMS: [&str; 3] = ["netd", "netd-shim", "netctl"];
 
 /// Builds the release if this run needs it, and returns the directory of [`VARIABLE`] then. Building
 /// takes minutes, so the whole suite goes without unless it is to be long.

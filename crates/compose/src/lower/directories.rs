@@ -21,15 +21,14 @@ use crate::tree::{Node, Value};
 #[derive(Debug, Default)]
 pub(super) struct StatedTie {
     constraint: Option<String>,
+    /// The target of each bind. A tab and the earlier source follow if that is the same directory, as by a link in each checkout.
     targets: Vec<String>,
-    /// Whether another path leads to the directory that the service has had, as a link in each checkout does.
-    is_linked: bool,
 }
 
 impl StatedTie {
     /// Adds the tie to a request. Managers take it out of the specification, and record it.
     pub(super) fn state(self, spec: &mut ServiceSpec, is_forced: bool) {
-        spec.force_data = is_forced || self.is_linked;
+        spec.force_data = is_forced;
         if let Some(constraint) = self.constraint {
             spec.task.placement.constraints.push(constraint);
             spec.labels
@@ -164,12 +163,14 @@ impl<'a> Lowering<'a> {
         recorded: Option<&Tie>,
     ) {
         let source = Path::new(item["source"].as_str());
-        let is_link = |tie: &Tie| {
+        let link = recorded.filter(|tie| {
             Path::new(&tie.source) != source
                 && self.reader.files.is_same(Path::new(&tie.source), source)
-        };
-        self.tie.is_linked |= recorded.is_some_and(is_link);
-        self.tie.targets.push(target.to_owned());
+        });
+        let line = link.map(|tie| format!("{target}\t{}", tie.source));
+        self.tie
+            .targets
+            .push(line.unwrap_or_else(|| target.to_owned()));
         let recorded = recorded.filter(|tie| !(tie.is_absent && self.site.is_forced));
         let node = recorded.map_or(&self.site.node, |tie| &tie.node);
         let own = task

@@ -85,6 +85,12 @@ impl Lowering<'_> {
             restart.condition = RestartCondition::OnFailure;
         }
         let mode = with_present_replicas(mode, node, deployed);
+        if mode == (Mode::Replicated { replicas: 0 }) && stated_replicas(node).is_null() {
+            let text = format!(
+                "service {key} stays at 0 replicas, so this release does not run: scale it, or state `replicas`"
+            );
+            self.reader.warn(&node.at, text);
+        }
         let mut task = TaskSpec {
             networks: self.network_uses(key, node)?,
             resources: resources(node)?,

@@ -173,16 +173,18 @@ impl Allocator {
         before.chain(others).find(is_free)
     }
 
-    /// During a takeover, the swarm assigns the same range.
+    /// During a takeover, the swarm assigns the same range. A number with a rule is left to the service that states it.
     fn any_port(&mut self, state: &State, holder: Holder, spec: &PublishSpec) -> Option<Port> {
         let (space, taken) = (Space::Ports(spec.protocol), state.swarm_claims());
         loop {
             let (port, _) = self.ledger.take(holder, space, &[PORTS], 1)?;
             let port = Port::try_from(i64::try_from(port).ok()?).ok()?;
-            if !taken.contains(&SwarmClaim::Port(
-                port.get().into(),
-                spec.protocol.to_string(),
-            )) {
+            if !crate::restrictions::ports::has_idle_rule(state, (port, spec.protocol))
+                && !taken.contains(&SwarmClaim::Port(
+                    port.get().into(),
+                    spec.protocol.to_string(),
+                ))
+            {
                 return Some(port);
             }
         }

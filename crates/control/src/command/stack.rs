@@ -194,6 +194,10 @@ fn about<T: Stored>(object: &T) -> impl FnOnce(CommandError) -> CommandError {
 
 fn about_name(kind: Kind, name: &str) -> impl FnOnce(CommandError) -> CommandError {
     move |error| {
+        // A finding names its object itself.
+        if matches!(error, CommandError::NotAdmitted(_)) {
+            return error;
+        }
         let (name, error) = (name.to_owned(), Box::new(error));
         StackRefusal::Object { kind, name, error }.into()
     }
@@ -229,6 +233,7 @@ impl<'a> Transition<'a> {
     }
 
     fn deploy(&mut self, step: &DeployStep) -> Result<(), CommandError> {
+        self.check_heirs(step)?;
         // First, so that a new service can have the ports and the data of one that is pruned.
         if step.prune {
             self.prune_services(self.displaced(step));

@@ -26,7 +26,7 @@ pub struct Release {
     pub deploy: Option<Id>,
     /// The generations that its deploy has given the services, by their names.
     pub generations: BTreeMap<String, u64>,
-    /// The good release before it, as long as its deploy has changed nothing.
+    /// The release before it, as long as its deploy has changed nothing. A refused deploy has this until the next command.
     pub same_as: Option<u64>,
 }
 

@@ -156,11 +156,34 @@ impl StackHistory {
         self.is_rolling_back || running.is_some_and(|release| release.outcome != Outcome::Good)
     }
 
+    /// Notes that a deploy or a rollback has followed a refused deploy.
+    pub(crate) fn forget_refusal(&mut self) {
+        let running = self.running;
+        if let Some(refusal) = self
+            .releases
+            .last_mut()
+            .filter(|last| last.number > running)
+        {
+            refusal.same_as = None;
+        }
+    }
+
     /// The release that a rollback without a number restores.
     #[must_use]
     pub fn rollback_target(&self) -> Option<&Release> {
         if self.is_rolling_back {
             return self.release(self.running);
+        }
+        // A refused deploy has changed nothing, so there is nothing to undo.
+        let is_refused = |release: &&Release| {
+            release.number > self.running && release.same_as == Some(self.running)
+        };
+        let refusal = self.releases.last().filter(is_refused);
+        let running = refusal.and(self.release(self.running));
+        if let Some(running) =
+            running.filter(|release| matches!(release.outcome, Outcome::Good | Outcome::Settling))
+        {
+            return Some(running);
         }
         // After another client's change, the stack is no longer the running release.
         let end = self.running + u64::from(!self.changed_by_others.is_empty());

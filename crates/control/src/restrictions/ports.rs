@@ -67,6 +67,11 @@ fn key(port: &PublishSpec) -> Key {
     )
 }
 
+/// Whether a number that no service publishes has a rule.
+pub(crate) fn has_idle_rule(state: &State, number: Number) -> bool {
+    state.named::<PortRule>(&name(number)).is_some()
+}
+
 fn name((port, protocol): Number) -> String {
     format!("{port}/{protocol}")
 }
@@ -147,13 +152,47 @@ fn settle(
         port.is_within_labels = untouched.map_or(has_both, |known| known.is_within_labels);
         (port.from, port.rate) = (limits.from, limits.rate);
     }
+    if !state.has_format_10() {
+        format9::store_limits(spec);
+    }
 }
 
 /// Completes the ports of a request with their rules.
 pub(crate) fn complete(state: &State, present: Option<&Service>, spec: &mut ServiceSpec) {
     settle(state, present, spec, |rule, stated| {
-        rule.unwrap_or_default().changed_by(&stated)
+        // In format 9, a list of all clients exempts a port from the label. An update states that list again.
+        let unchanged = rule.clone().filter(|rule| *rule == stated);
+        unchanged.unwrap_or_else(|| rule.unwrap_or_default().changed_by(&stated))
     });
+}
+
+/// Keeps the open ports of an earlier spec from becoming a way around the present restrictions of their targets. With
+/// `has_new_policy`, the service has got `netd.allow.from` since, and no command has said who may use such a port.
+pub(super) fn guard_targets(
+    present: &ServiceSpec,
+    earlier: &mut ServiceSpec,
+    has_new_policy: bool,
+) {
+    if earlier.has_default_clients() {
+        return;
+    }
+    let ports = present.endpoint.ports.iter();
+    let mut targets = Vec::from_iter(ports.map(|port| ((port.target, port.protocol), &port.from)));
+    // Of several ports to one target, an open one counts.
+    targets.sort_by_key(|(_, from)| from.is_empty());
+    let targets = BTreeMap::from_iter(targets);
+    for port in earlier
+        .endpoint
+        .ports
+        .iter_mut()
+        .filter(|port| port.from.is_empty())
+    {
+        match targets.get(&(port.target, port.protocol)) {
+            Some(from) => port.from = (*from).clone(),
+            None if has_new_policy => port.from = Sources::loopback(),
+            None => {}
+        }
+    }
 }
 
 /// Gives the ports of an earlier spec their present rules.

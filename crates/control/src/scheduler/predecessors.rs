@@ -78,7 +78,7 @@ impl Predecessors {
             it.iteration > 0
                 && it.service != service.id
                 && (task.node.is_none() || it.node == task.node)
-                && it.spec.process.is_twin_of(&task.spec.process)
+                && it.spec.process.is_same_as(&task.spec.process)
         };
         if service.runs.is_some() && dismissed.iter().any(is_former_run) {
             return Some(
@@ -116,7 +116,6 @@ impl Predecessors {
 
 /// Whether the task of a removed service, whose mode is not known any more, may be an earlier run of a job.
 fn may_be_run_of(old: &Task, job: &Task) -> bool {
-    let image = |it: &Task| Some(it.spec.process.program()?.lines().next()?.to_owned());
-    old.spec.process.is_twin_of(&job.spec.process)
-        || old.spec.restart.condition == RestartCondition::None && image(old) == image(job)
+    old.spec.restart.condition == RestartCondition::None
+        || old.spec.process.is_same_as(&job.spec.process)
 }

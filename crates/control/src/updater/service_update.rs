@@ -162,14 +162,16 @@ impl<'a> ServiceUpdate<'a> {
     }
 
     /// The spec to return to, with the present restrictions. `None` if the failure is not that of a release, or if the
-    /// earlier spec cannot have those restrictions, as on the network of the host.
+    /// earlier spec cannot have those restrictions, as on the network of the host, or excludes the node of a tie.
     fn earlier_spec(&self) -> Option<ServiceSpec> {
         let previous = self.service.previous.as_deref();
         let mut earlier = previous
             .filter(|_| self.service.adjusted != self.service.generation)?
             .clone();
         let kept = restrictions::keep(self.draft, Some(self.service), &mut earlier);
-        (kept.is_empty() || earlier.check().is_ok()).then_some(earlier)
+        let is_stranded = crate::volumes::ties::holding(&self.service.ties, &earlier)
+            .any(|(_, tie)| tie.is_excluded(self.draft, &earlier));
+        (!is_stranded && (kept.is_empty() || earlier.check().is_ok())).then_some(earlier)
     }
 
     /// Stops tasks whose replacement runs.

@@ -4,7 +4,6 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use model::Id;
 use model::spec::{Availability, Constraint, Mode, Mount, Operator, ServiceSpec, Source};
@@ -13,10 +12,14 @@ use super::claim::{ScopeLabel, is_single, mounts, writes_any};
 use super::unnamed::keeps_unnamed;
 use crate::draft::Draft;
 use crate::object::{LeftTies, Node, Service, Task, TaskState, Tie, stack_of};
+use crate::scheduler::meets;
 use crate::state::State;
 
 /// Most ties of one service, with those of its earlier specs.
 pub(crate) const MAX_TIES: usize = 256;
+
+/// The value of [`ServiceSpec::DATA_DIRS`] in format 9, which names no targets.
+pub(crate) const ALL_TARGETS: &str = "node";
 
 impl Tie {
     /// The constraint that has the same effect.
@@ -31,6 +34,15 @@ impl Tie {
 
     pub(crate) fn is_on(&self, node: &Node) -> bool {
         node.description.hostname.eq_ignore_ascii_case(&self.node)
+    }
+
+    /// Whether its node is in the cluster, and does not meet the constraints of a spec.
+    pub(crate) fn is_excluded(&self, state: &State, spec: &ServiceSpec) -> bool {
+        let mut nodes = state
+            .all::<Node>()
+            .filter(|node| self.is_on(node))
+            .peekable();
+        nodes.peek().is_some() && !nodes.any(|node| meets(node, &spec.task.placement.constraints))
     }
 
     /// Why its node takes no task until it returns, or a person acts.
@@ -103,22 +115,15 @@ pub(crate) fn holding<'a>(
 
 /// The ties that a spec states by [`ServiceSpec::DATA_DIRS`]. Their node is as the constraint names it.
 fn stated(spec: &ServiceSpec) -> Vec<Tie> {
-    const OF_SYSTEM: [&str; 6] = [
-        "/dev",
-        "/etc/localtime",
-        "/proc",
-        "/run",
-        "/sys",
-        "/var/run",
-    ];
-    let Some((pin, targets)) = spec.tie().zip(spec.labels.get(ServiceSpec::DATA_DIRS)) else {
+    let Some((pin, lines)) = spec.tie().zip(spec.labels.get(ServiceSpec::DATA_DIRS)) else {
         return Vec::new();
     };
-    let is_meant = |(mount, source): &(&Mount, &str)| match targets.as_str() {
-        "node" => !OF_SYSTEM
-            .iter()
-            .any(|top| Path::new(source).starts_with(top)),
-        targets => targets.lines().any(|target| target == mount.target),
+    let targets = match lines.as_str() {
+        ALL_TARGETS => all_targets(spec),
+        lines => lines
+            .lines()
+            .filter_map(|line| line.split('\t').next())
+            .collect(),
     };
     let tie = |(mount, source): (&Mount, &str)| Tie {
         source: source.to_owned(),
@@ -127,7 +132,28 @@ fn stated(spec: &ServiceSpec) -> Vec<Tie> {
         is_stated: true,
         has_files: false,
     };
-    binds(spec).filter(is_meant).map(tie).collect()
+    let meant = binds(spec).filter(|(mount, _)| targets.contains(&mount.target.as_str()));
+    meant.map(tie).collect()
+}
+
+/// The targets that [`ALL_TARGETS`] stands for: those of the directories that a deploy has created, or else all.
+fn all_targets(spec: &ServiceSpec) -> Vec<&str> {
+    let has_created = binds(spec).any(|(mount, _)| mount.creates_source);
+    let meant = binds(spec).filter(|(mount, _)| mount.creates_source || !has_created);
+    meant.map(|(mount, _)| mount.target.as_str()).collect()
+}
+
+/// The directories that a spec states under another path, as by a link in each checkout: each target with its earlier source.
+pub(crate) fn stated_links(spec: &ServiceSpec) -> Vec<(String, String)> {
+    let lines = spec
+        .labels
+        .get(ServiceSpec::DATA_DIRS)
+        .into_iter()
+        .flat_map(|lines| lines.lines());
+    let links = lines.filter_map(|line| line.split_once('\t'));
+    links
+        .map(|(target, earlier)| (target.to_owned(), earlier.to_owned()))
+        .collect()
 }
 
 /// Takes the stated ties out of a spec, which keeps only what its user has written.
@@ -158,7 +184,7 @@ pub(crate) fn by_host_name(state: &State, mut ties: Vec<Tie>) -> Vec<Tie> {
 
 /// Takes a node's report of the directories with which it has started a task, by their `targets`.
 pub(crate) fn note(draft: &mut Draft, task: &Task, targets: &[String]) {
-    if targets.is_empty() || !draft.has_format_10() {
+    if mounts(&task.spec).next().is_none() || !draft.has_format_10() {
         return;
     }
     // A command that ends a tie replaces the tasks, whose reports may be repeated.
@@ -169,10 +195,15 @@ pub(crate) fn note(draft: &mut Draft, task: &Task, targets: &[String]) {
         return;
     };
     let mut ties = service.ties.clone();
-    for mount in mounts(&task.spec).filter(|mount| targets.contains(&mount.target)) {
+    for mount in mounts(&task.spec) {
         let Source::Bind { path, .. } = &mount.source else {
             continue;
         };
+        if !targets.contains(&mount.target) {
+            // A path that has only taken the place of a directory has turned out to be none of the node's own.
+            ties.retain(|tie| tie.source != *path || tie.is_stated || tie.has_files);
+            continue;
+        }
         match ties.iter_mut().find(|tie| tie.source == *path) {
             Some(tie) => tie.has_files |= tie.is_on(node),
             None if follows_reports(&service.spec) && task.desired != TaskState::Remove => {
@@ -214,20 +245,13 @@ pub(crate) fn reason_to_wait(state: &State, task: &Task) -> Option<String> {
     holding(&service.ties, &service.spec).find_map(|(_, tie)| {
         let (absence, Tie { source, node, .. }) = (tie.absence(state)?, tie);
         Some(format!(
-            "directory {source} is on {node}, which {absence}: to start on another node without its files, deploy or update with --force-data"
+            "directory {source} is on {node}, which {absence}: the task waits for that node. To start on another one without the files, deploy or update with --force-data"
         ))
     })
 }
 
 /// Keeps services tied to a node whose host name has changed.
 pub(crate) fn follow_rename(draft: &mut Draft, old: &str, new: &str) {
-    if old.is_empty()
-        || draft
-            .all::<Node>()
-            .any(|node| node.description.hostname == old)
-    {
-        return;
-    }
     let is_old = |tie: &Tie| tie.node.eq_ignore_ascii_case(old);
     let rename = |ties: &mut Vec<Tie>| {
         let ties = ties.iter_mut().filter(|tie| is_old(tie));

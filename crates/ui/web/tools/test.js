@@ -153,9 +153,10 @@ await step("an edge has its figures, policy and trace", async () => {
 
 await step("actions do what their commands say", async () => {
   await go(page, "service?service=web");
-  const warning = "loses the restriction netd.allow.from";
+  const warning = "keeps netd.allow.from";
   assert.equal(await act("Roll back", "", page, warning), "netctl service rollback web");
-  assert.deepEqual(Object.keys((await json("service", "inspect", "web"))[0].Spec.Labels), ["note"]);
+  assert.deepEqual(Object.keys((await json("service", "inspect", "web"))[0].Spec.Labels), ["netd.allow.from", "note"]);
+  await netctl("service", "update", "--detach", "--label-rm=netd.allow.from", "web");
   assert.equal(await act("Scale", "3"), "netctl service scale --keep-previous web=3");
   await eventually(async () => assert.equal((await running("web")).length, 3));
   const old = new Set((await running("web")).map((it) => it.ID));

@@ -43,7 +43,7 @@ netctl backup restore dumped >&2
 prints "$(seq 100000 | md5sum)" inside dumped sh -c 'md5sum </data/loaded'
 
 # No dump stands for a volume of several services, and those of an idle job are backed up together.
-netctl service create --name pair --schedule manual --image web:1 --mount src=dumped,dst=/a --mount src=second,dst=/b touch /b/file >&2
+netctl service create --name pair --label netd.writers=many --schedule manual --image web:1 --mount src=dumped,dst=/a --mount src=second,dst=/b touch /b/file >&2
 netctl service run pair >&2
 refuses 'several services mount it' netctl backup restore dumped
 prints '*dumped: *' netctl backup now second

@@ -36,7 +36,7 @@ END
     netctl stack diff --show-values s | has secret-3
     rm gate/go; $netctl stack deploy s >first 2>&1 & first=$!
     soon grep -q 'begin 3' gate/events; kill -9 $first; touch gate/go
-    deploy --force; netctl stack history s | has 'No deploy is under way'
+    deploy --force; netctl stack history s | not has 'under way'
     netctl stack rm s
 "#;
 
@@ -89,8 +89,9 @@ services:
   unnamed: {<<: *db, volumes: [], ports: []}
 volumes: {data: {}}
 END
-    deploy; netctl service scale s_named=2 s_unnamed=2
-    netctl service update --detach --force --publish-add published=8099,target=80,from=192.0.2.0/24 --replicas 1 s_named
+    deploy; not netctl service scale s_named=2 2>err; has '[forked-data]' <err
+    netctl service update --label-add netd.scope=node --replicas 2 s_named; netctl service scale s_unnamed=2
+    netctl service update --detach --force --publish-add published=8099,target=80,from=192.0.2.0/24 --label-rm netd.scope --replicas 1 s_named
     netctl service update --detach --force --replicas 1 s_unnamed
     has_both() { test "$(cat n1/volumes/$1/_data/db/rows | wc -l)" -ge 2; }
     soon has_both s_data; soon has_both $(netctl volume ls --format '{{.Name}} {{.Owner}}' | awk '/^s_unnamed.* n1/ {print $1}')
@@ -100,7 +101,7 @@ END
     docker run --rm -v s_data:/data:ro db:2 grep -q row /data/db/rows
     sed -i 's/^  named:/  renamed:/' compose.yaml
     deploy --prune; netctl service inspect --format json s_renamed | has 192.0.2.0/24
-    not deploy -f missing.yaml; not netctl stack rollback s 2>err; has 'has ended before it changed the release' <err
+    not deploy -f missing.yaml; netctl stack rollback s; netctl service inspect s_renamed
     netctl stack rm s
 "#;
 
@@ -122,8 +123,20 @@ END
     soon test -e state/begun; docker stop $(docker ps -q --filter name=s_migrate); not wait $deploying
     export SCALE=0; deploy; test -e state/ended
     mv state elsewhere; netctl service update --detach --replicas 1 s_db
-    is_rejected() { netctl service ps --no-trunc s_db | grep -q 'source path does not exist'; }; soon is_rejected
-    test ! -e state; netctl stack rm s
+    waits() { netctl service ps --no-trunc s_db | grep -q 'state is missing'; }; soon waits
+    test ! -e state; mv elsewhere state; netctl service scale s_db=1; netctl stack rm s
+"#;
+
+/// Only a directory outside of `/run` ties its service, so this one is not among the lab's files.
+const ABSOLUTE_PATH: &str = r#"
+    rows=$(mktemp -d -p /var/tmp); trap 'rm -r $rows' EXIT
+    netctl service create --name wiki --stop-signal KILL --mount type=bind,src=$rows,dst=/rows \
+        --mount type=bind,src=$PWD,dst=/lab --image web:1
+    is_tied() { test "$(netctl service inspect --format '{{range .Ties}}{{.Target}} {{.Node}}{{end}}' wiki)" = '/rows n1'; }
+    soon is_tied
+    not docker service scale -d wiki=2 2>err; has '[forked-data]' <err
+    not docker node update --availability drain n1 2>err; has 'cannot leave (wiki)' <err
+    netctl service rm wiki
 "#;
 
 #[test]
@@ -138,5 +151,6 @@ fn a_deploy_that_succeeds_has_deployed() -> Result<()> {
     run(&lab, OTHER_IMAGE).context("another image")?;
     run(&lab, INNER_VOLUME).context("an inner volume")?;
     run(&lab, ON_THE_NODE).context("files of the node")?;
+    run(&lab, ABSOLUTE_PATH).context("an absolute path")?;
     lab.down()
 }

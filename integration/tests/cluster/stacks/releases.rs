@@ -79,7 +79,7 @@ const FAILURES: &str = r#"
     netctl stack rollback --timeout 60s s
     test "$(tail -n 1 shared/events)" = app-2-one
     export RELEASE=3 END='exit 7'; not deploy --rollback-on-failure; unset RELEASE END
-    netctl stack rollback s 2>&1 | has 'rolled back already'
+    netctl stack history s | grep '^[0-9]* \* .* good'
     has 'The stack is rolled back' <err; test "$(tail -n 1 shared/events)" = app-2-one
 
     before=$(tasks)

@@ -85,7 +85,7 @@ fn deploy_outlives_its_leader(lab: &mut Lab) -> Result<()> {
     kill_leader(lab)?;
     let end = "touch gate/go; soon test -s status; cat deploy.log >&2
         test $(cat status) = 0; test $(cat gate/runs) = ran
-        netctl stack history s | grep -q 'No deploy is under way'";
+        netctl stack history s | not grep 'under way'";
     run_in(lab, &format!("{socket}; {end}")).map(drop)
 }
 

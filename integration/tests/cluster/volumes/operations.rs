@@ -235,7 +235,7 @@ fn import_outlasts_slow_stops_and_netd(lab: &mut Lab) -> Result<()> {
     let script = r#"mkdir small; touch small/row; tar -C small -cf small.tar row
         slow='trap "touch /gate/stops; while [ -e /gate/slow ]; do sleep 0.1; done; exit" TERM; sleep 1d & wait'
         for name in a b; do
-            netctl service create --name slow-$name --restart-condition none --update-monitor 10ms --constraint node.hostname==n3 \
+            netctl service create --name slow-$name --label netd.writers=many --restart-condition none --update-monitor 10ms --constraint node.hostname==n3 \
                 --mount src=slow,dst=/data --mount type=bind,src=$PWD/gate,dst=/gate --image web:1 sh -c "[ -e /data/row ] && touch /gate/$name; trap 'mkdir /gate/one || sleep 6; exit' TERM; sleep 1d & wait"
         done
         netctl volume import slow -i small.tar; soon test -e gate/a -a -e gate/b; netctl service rm slow-a slow-b

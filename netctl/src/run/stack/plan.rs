@@ -52,6 +52,16 @@ impl Plan {
         for warning in &deployment.warnings {
             console.warn(warning.to_string());
         }
+        let api::StackSpec {
+            services, networks, ..
+        } = &mut deployment.spec;
+        let of_services = services
+            .iter_mut()
+            .flat_map(|spec| [&mut spec.labels, &mut spec.task.labels]);
+        let of_networks = networks
+            .iter_mut()
+            .flat_map(|spec| [&mut spec.labels, &mut spec.driver_options]);
+        crate::run::lifts::adapt(client, of_services.chain(of_networks)).await?;
         if wanted.with_registry_auth {
             deployment.spec.services.iter_mut().for_each(add_login);
         }

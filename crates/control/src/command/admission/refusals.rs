@@ -6,14 +6,14 @@ use model::spec::ServiceSpec;
 use model::spec::policy::{ANY, FROM, RESTRICTING};
 
 use super::proposal::{MAX_PORTS, Proposal};
-use super::{Request, Verb, ties};
+use super::{Request, Verb};
 use crate::command::finding::{Code, Finding};
 use crate::command::labels::prefixed_restrictions;
 use crate::command::volume::{common_data, new_obstacles, rivals};
-use crate::object::{Service, Slot, stack_of};
+use crate::object::{LeftTies, Node, Service, Slot, Tie, stack_of};
 use crate::state::State;
 use crate::volumes::claim::{self, ScopeLabel, data_mounts, is_single, mounts};
-use crate::volumes::ties::{binds, holding};
+use crate::volumes::ties::{binds, follows_reports, holding};
 use crate::volumes::unnamed;
 
 pub(super) fn before_change(
@@ -33,7 +33,9 @@ pub(super) fn before_change(
     refusals.extend(tied_elsewhere(state, proposal));
     refusals.extend(second_writers(state, proposal, &request.verb));
     if request.verb.states_spec() {
-        refusals.extend(bind_for_volume(state, proposal).filter(|_| !request.forces_data));
+        let other_files =
+            bind_for_volume(state, proposal).or_else(|| left_directory(state, proposal));
+        refusals.extend(other_files.filter(|_| !request.forces_data));
         refusals.extend(dropped_address(proposal).filter(|_| request.verb.files().is_none()));
         refusals.extend(dropped_restrictions(proposal));
         refusals.extend(misspelt_restrictions(proposal));
@@ -49,36 +51,71 @@ pub(super) fn after_change(before: &State, after: &State, proposal: &Proposal) -
 
 /// Rule 3: further tasks would start on empty copies of a single task's files, or write beside it.
 fn forked_data(state: &State, proposal: &Proposal) -> Option<Finding> {
-    let (spec, present) = (&proposal.spec, proposal.present.as_deref()?);
-    let was_single = is_single(&present.spec) && !present.has_stopped_replicas;
+    let (spec, name) = (&proposal.spec, &proposal.spec.name);
     let stays_single = !spec.mode.is_global() && spec.mode.tasks_at_a_time(0) <= 1;
-    if !was_single || stays_single || spec.labels.contains_key(ScopeLabel::NAME) {
+    if stays_single || spec.labels.contains_key(ScopeLabel::NAME) {
         return None;
     }
-    let (name, scaled, claims) = (&spec.name, state.service_with(spec), claim::first(present));
+    let directory = |ties: &[Tie]| {
+        let tie = ties
+            .iter()
+            .find(|tie| tie.has_files && writes(spec, &tie.source))?;
+        Some(format!("directory {} is on {}", tie.source, tie.node))
+    };
+    let data = match proposal.present.as_deref() {
+        Some(present) if is_single(&present.spec) && !present.has_stopped_replicas => {
+            owned_volume(state, present, spec).or_else(|| directory(&present.holding_ties()))
+        }
+        Some(_) => None,
+        // Only the directories of a single task are reported.
+        None => directory(&Vec::from_iter(
+            proposal.ties.iter().filter(|tie| !tie.is_stated).cloned(),
+        )),
+    }?;
+    Some(Code::ForkedData.with(format!(
+        "service {name} cannot have several tasks: its {data}, and further tasks would start on empty copies, or write beside it. \
+         If each node may have its own copy, set the service's label netd.scope=node; if all nodes see the same files, netd.scope=shared"
+    )))
+}
+
+fn writes(spec: &ServiceSpec, directory: &str) -> bool {
+    binds(spec).any(|(mount, source)| source == directory && !mount.is_read_only)
+}
+
+/// An owned volume of a service that all tasks of its next `spec` would write.
+fn owned_volume(state: &State, present: &Service, spec: &ServiceSpec) -> Option<String> {
+    let (scaled, claims) = (state.service_with(spec), claim::first(present));
     let volumes = data_mounts(&spec.task).filter(|mount| {
         mount.writes && !mount.is_claimed(&scaled) && ScopeLabel::of(mount.labels).is_none()
     });
-    let volume = volumes
-        .filter_map(|mount| mount.name_in(&scaled, Slot::Number(1)))
-        .find_map(|volume| {
-            let owner = state
-                .volume_owner(&volume)
-                .filter(|_| claims.iter().any(|claim| claim.name == volume))?;
-            Some(format!("volume {volume} is on {}", state.node_name(owner)))
-        });
-    let is_written =
-        |source: &str| binds(spec).any(|(mount, own)| own == source && !mount.is_read_only);
-    let directory = || {
-        let mut ties = present.holding_ties().into_iter();
-        let tie = ties.find(|tie| tie.has_files && is_written(&tie.source))?;
-        Some(format!("directory {} is on {}", tie.source, tie.node))
-    };
-    let data = volume.or_else(directory)?;
-    Some(Code::ForkedData.with(format!(
-        "service {name} cannot have several tasks: its {data}, and further tasks would start on empty copies, or write beside it. \
-         If that is meant, set the service's label netd.scope=node"
-    )))
+    let mut names = volumes.filter_map(|mount| mount.name_in(&scaled, Slot::Number(1)));
+    names.find_map(|volume| {
+        let owner = state
+            .volume_owner(&volume)
+            .filter(|_| claims.iter().any(|claim| claim.name == volume))?;
+        Some(format!("volume {volume} is on {}", state.node_name(owner)))
+    })
+}
+
+/// Rule 3: a new single task could start on any node, with a path whose files a removed service of its stack has left on one.
+fn left_directory(state: &State, proposal: &Proposal) -> Option<Finding> {
+    let (spec, stack) = (&proposal.spec, stack_of(&proposal.spec.labels)?);
+    let is_free = follows_reports(spec)
+        && !spec.is_pinned()
+        && holding(&proposal.ties, spec).next().is_none();
+    if proposal.present.is_some() || !is_free || state.all::<Node>().count() < 2 {
+        return None;
+    }
+    let mut left = state
+        .all::<LeftTies>()
+        .filter(|left| left.stack.as_deref() == Some(stack));
+    left.find_map(|left| {
+        let tie = left.ties.iter().find(|tie| tie.has_files && writes(spec, &tie.source))?;
+        Some(Code::OtherFiles.with(format!(
+            "service {} could start without the files that {} has left in {} on {node}: add the constraint node.hostname=={node}, or use netctl's --force-data",
+            spec.name, left.service, tie.source, node = tie.node
+        )))
+    })
 }
 
 /// Rule 3: new constraints would take a service away from its directory.
@@ -91,8 +128,7 @@ fn tied_elsewhere(state: &State, proposal: &Proposal) -> Option<Finding> {
     if present.is_some_and(|present| present.constraints == spec.task.placement.constraints) {
         return None;
     }
-    let (_, tie) =
-        holding(&proposal.ties, spec).find(|(_, tie)| ties::is_excluded(state, tie, spec))?;
+    let (_, tie) = holding(&proposal.ties, spec).find(|(_, tie)| tie.is_excluded(state, spec))?;
     Some(Code::TiedElsewhere.with(format!(
         "service {} has its directory {} on {}, which its constraints exclude: copy the files to the new node, and use netctl's --force-data",
         spec.name, tie.source, tie.node
@@ -136,14 +172,17 @@ fn second_writers(state: &State, proposal: &Proposal, verb: &Verb<'_>) -> Vec<Fi
     if mounts(&spec.task).next().is_none() || verb.files().is_none() && !is_new_of_docker {
         return refusals;
     }
+    let listed = verb
+        .files()
+        .map(|files| BTreeSet::from_iter(files.iter().map(|listed| &listed.name)));
     for other in state
         .all::<Service>()
         .filter(|other| is_member(other) && other.spec.name != *name)
     {
         let old = &other.spec.name;
         let data = || common_data(state, spec, other);
-        refusals.extend(match verb.files() {
-            Some(files) if files.iter().all(|listed| listed.name != *old) => data().map(|data| {
+        refusals.extend(match &listed {
+            Some(listed) if !listed.contains(old) => data().map(|data| {
                 Code::DroppedWriter.with(format!(
                     "service {old} is not in the files, and would write {data} beside {name}: use --prune to stop it first, or keep it in the files"
                 ))
@@ -197,9 +236,12 @@ fn misspelt_restrictions(proposal: &Proposal) -> Vec<Finding> {
         present.is_none_or(|present| present.any_label(label).is_none())
     };
     let labels = prefixed_restrictions(&proposal.spec).filter(is_new);
-    Code::MisspeltRestriction.each(
-        labels.map(|(label, meant)| format!("the label {label} restricts nothing: write {meant}")),
-    )
+    Code::MisspeltRestriction.each(labels.map(|(label, meant)| {
+        format!(
+            "the label {label} of {} restricts nothing: write {meant}",
+            proposal.spec.name
+        )
+    }))
 }
 
 /// Rule 5: a new way to a restricted server has to say who may use it.

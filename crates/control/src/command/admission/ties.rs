@@ -5,13 +5,14 @@ use model::spec::ServiceSpec;
 use super::Request;
 use super::proposal::Proposal;
 use crate::command::finding::Code;
-use crate::object::{LeftTies, Node, Tie};
-use crate::scheduler::meets;
+use crate::object::{LeftTies, Tie};
 use crate::state::State;
-use crate::volumes::ties::{MAX_TIES, binds, by_host_name, holding, take_stated};
+use crate::volumes::claim::ScopeLabel;
+use crate::volumes::ties::{MAX_TIES, binds, by_host_name, holding, stated_links, take_stated};
 
 /// Takes the stated ties out of the proposal's spec, and joins them with those that are recorded for its name.
 pub(super) fn complete(state: &State, proposal: &mut Proposal, request: &Request<'_>) {
+    let links = stated_links(&proposal.spec);
     let mut stated = take_stated(state, &mut proposal.spec);
     let (spec, name) = (&proposal.spec, &proposal.spec.name);
     let mut ties = match &proposal.present {
@@ -21,17 +22,18 @@ pub(super) fn complete(state: &State, proposal: &mut Proposal, request: &Request
             .map(|left| left.ties.clone())
             .unwrap_or_default(),
     };
-    let replaced = Vec::from_iter(replacements(&ties, spec));
-    for (old, new) in &replaced {
-        // The operator has not written this path: it has changed with the directory of the project.
-        if !request.forces_data && stated.iter().any(|tie| tie.source == new.source) {
-            proposal.findings.push(Code::OtherFiles.with(format!(
-                "service {name} has its data in {} on {}, not in {}: deploy from there, or copy the files and use --force-data",
-                old.source, old.node, new.source
-            )));
+    for (mount, source) in binds(spec) {
+        let is_linked =
+            |tie: &&mut Tie| links.contains(&(mount.target.clone(), tie.source.clone()));
+        if let Some(tie) = ties.iter_mut().find(is_linked) {
+            source.clone_into(&mut tie.source);
         }
     }
-    ties.splice(..0, replaced.into_iter().map(|(_, new)| new));
+    if request.verb.states_spec() && !request.forces_data {
+        let texts = other_directories(proposal, (&ties, &stated), &links);
+        proposal.findings.extend(Code::OtherFiles.each(texts));
+    }
+    ties.splice(..0, Vec::from_iter(replacements(&ties, spec)));
     let mut ended = Vec::new();
     if request.forces_data {
         stated.retain(|tie| is_usable(state, tie, spec));
@@ -78,9 +80,42 @@ pub(super) fn complete(state: &State, proposal: &mut Proposal, request: &Request
     proposal.ties = ties;
 }
 
-/// The directories with files whose place another path takes, each with a tie for that path. The service stays on its node, where
-/// the operator has probably copied the files.
-fn replacements<'a>(ties: &'a [Tie], spec: &'a ServiceSpec) -> impl Iterator<Item = (Tie, Tie)> {
+/// Refuses another directory in place of one that the service has written, if either is that of a relative path. Its operator
+/// has not written that path: it changes with the directory of the project.
+fn other_directories(
+    proposal: &Proposal,
+    (ties, stated): (&[Tie], &[Tie]),
+    links: &[(String, String)],
+) -> Vec<String> {
+    let (spec, name) = (&proposal.spec, &proposal.spec.name);
+    let written: Vec<_> = match &proposal.present {
+        Some(present) => {
+            let writable = binds(&present.spec).filter(|(mount, _)| !mount.is_read_only);
+            writable
+                .map(|(mount, source)| (&mount.target, source))
+                .collect()
+        }
+        None => {
+            let used = ties.iter().filter(|tie| tie.has_files);
+            used.map(|tie| (&tie.target, tie.source.as_str())).collect()
+        }
+    };
+    let writable = binds(spec)
+        .filter(|(mount, _)| !mount.is_read_only && !spec.labels.contains_key(ScopeLabel::NAME));
+    let texts = writable.filter_map(|(mount, new)| {
+        let (_, old) = written.iter().find(|(target, _)| **target == mount.target)?;
+        let is_kept = binds(spec).any(|(_, source)| source == *old) || links.contains(&(mount.target.clone(), (*old).to_owned()));
+        let is_relative = |tie: &Tie| tie.is_stated && [*old, new].contains(&tie.source.as_str());
+        (!is_kept && ties.iter().chain(stated).any(is_relative)).then(|| {
+            format!("service {name} has its data in {old}, not in {new}: deploy from there, or copy the files and use netctl's --force-data")
+        })
+    });
+    texts.collect()
+}
+
+/// A tie for each path that takes the place of a directory with files. The service stays on its node, where the operator has
+/// probably copied the files.
+fn replacements<'a>(ties: &'a [Tie], spec: &'a ServiceSpec) -> impl Iterator<Item = Tie> {
     let is_bound = |tie: &Tie| binds(spec).any(|(_, source)| source == tie.source);
     let new = binds(spec).filter(|(mount, source)| {
         !mount.is_read_only && ties.iter().all(|tie| tie.source != *source)
@@ -89,26 +124,16 @@ fn replacements<'a>(ties: &'a [Tie], spec: &'a ServiceSpec) -> impl Iterator<Ite
         let old = ties
             .iter()
             .find(|tie| tie.target == mount.target && tie.has_files && !is_bound(tie))?;
-        let new = Tie {
+        Some(Tie {
             source: source.to_owned(),
             is_stated: false,
             has_files: false,
             ..old.clone()
-        };
-        Some((old.clone(), new))
+        })
     })
 }
 
 /// Whether the node of a tie can run a task with this spec.
 fn is_usable(state: &State, tie: &Tie, spec: &ServiceSpec) -> bool {
-    tie.absence(state).is_none() && !is_excluded(state, tie, spec)
-}
-
-/// Whether the node of a tie is in the cluster, and does not meet the constraints of a spec.
-pub(super) fn is_excluded(state: &State, tie: &Tie, spec: &ServiceSpec) -> bool {
-    let mut nodes = state
-        .all::<Node>()
-        .filter(|node| tie.is_on(node))
-        .peekable();
-    nodes.peek().is_some() && !nodes.any(|node| meets(node, &spec.task.placement.constraints))
+    tie.absence(state).is_none() && !tie.is_excluded(state, spec)
 }

@@ -74,7 +74,7 @@ impl Transition<'_> {
         let tasks = last_run(&self.draft, job);
         let begun = tasks.chunk_by(|one, next| one.slot == next.slot).count() as u64;
         if matches!(job.spec.mode, Mode::ReplicatedJob { total, .. } if begun < total) {
-            self.draft.remove::<Service>(job.id);
+            crate::command::service::remove(&mut self.draft, job);
             let name = &job.spec.name;
             self.warn(format!(
                 "job {name} is removed, so that its remaining tasks do not start"

@@ -20,6 +20,8 @@ use crate::{encoded, releases};
 const MAX_SAVED_BYTES: usize = 2 * MAX_BYTES;
 /// The author of what a deploy has found.
 const OTHER_CLIENT: &str = "another client";
+/// The author of a deploy without a hold.
+const UNKNOWN: &str = "unknown";
 
 impl Transition<'_> {
     /// Records a step. The first step of a deploy begins a release, and the last one drops it if nothing has changed.
@@ -37,7 +39,8 @@ impl Transition<'_> {
                 && history.changed_by_others.is_empty();
             let changes_nothing = step.finish && !self.is_revised;
             if changes_nothing && is_current {
-                return;
+                history.forget_refusal();
+                return self.draft.put(history);
             }
             self.begin(&mut history, before, !changes_nothing);
         }
@@ -83,17 +86,36 @@ impl Transition<'_> {
             return;
         }
         let mut history = self.draft.history_of(self.name);
-        self.begin(&mut history, before, true);
-        if let Some(release) = history.running_mut() {
-            release.images = images(&snapshot(before, self.name));
-            release.outcome =
-                Outcome::Failed("the deploy has ended before it changed anything".to_owned());
+        if history.running == 0 || !history.changed_by_others.is_empty() {
+            self.end_running(&mut history, before, true);
         }
+        let running = history.running;
+        history.forget_refusal();
+        let refusal = push(&self.draft, &mut history, UNKNOWN);
+        refusal.outcome =
+            Outcome::Failed("the deploy has ended before it changed anything".to_owned());
+        refusal.same_as = Some(running);
+        history.running = running;
+        releases::cut(&mut self.draft, &mut history);
         self.draft.put(history);
     }
 
-    /// Begins a release. If the stack `before` it is not the running release, `saves_found` makes a release of that first.
+    /// Begins a release.
     fn begin(&mut self, history: &mut StackHistory, before: &State, saves_found: bool) {
+        let same_as = self.end_running(history, before, saves_found);
+        let hold = history.held_at(self.draft.time());
+        let author = hold.map_or(UNKNOWN, |hold| &hold.holder).to_owned();
+        push(&self.draft, history, &author).same_as = same_as;
+    }
+
+    /// Ends the running release. If the stack `before` is not that release, `saves_found` makes a release of it. Returns the number
+    /// of the good release that the stack is.
+    fn end_running(
+        &mut self,
+        history: &mut StackHistory,
+        before: &State,
+        saves_found: bool,
+    ) -> Option<u64> {
         let found = snapshot(before, self.name);
         if found.services.is_empty() {
             *history = StackHistory {
@@ -101,7 +123,7 @@ impl Transition<'_> {
                 ..releases::forget(&mut self.draft, history)
             };
         }
-        releases::conclude(history, before);
+        releases::conclude(history, before, self.draft.time());
         let is_running_release = history.running > 0 && history.changed_by_others.is_empty();
         if is_running_release {
             // It now has the replicas and labels that commands have set since.
@@ -125,11 +147,7 @@ impl Transition<'_> {
         let same_as = is_same.then_some(history.running);
         history.changed_by_others.clear();
         releases::cut(&mut self.draft, history);
-        let hold = history.held_at(self.draft.time());
-        let author = hold
-            .map_or("a client without a hold", |hold| &hold.holder)
-            .to_owned();
-        push(&self.draft, history, &author).same_as = same_as;
+        same_as
     }
 }
 
@@ -144,8 +162,7 @@ pub fn read_releases(draft: &mut Draft, stack: &str) {
     let Some(previous) = history.previous.take() else {
         return;
     };
-    let author = "unknown";
-    let release = push(draft, &mut history, author);
+    let release = push(draft, &mut history, UNKNOWN);
     release.outcome = if is_undone {
         Outcome::Undone
     } else {
@@ -153,14 +170,14 @@ pub fn read_releases(draft: &mut Draft, stack: &str) {
     };
     save(draft, release, previous);
     if history.changed_by_others.is_empty() {
-        let release = push(draft, &mut history, author);
-        release.outcome = if is_deploying {
-            Outcome::Unfinished
-        } else {
-            Outcome::Good
-        };
+        let release = push(draft, &mut history, UNKNOWN);
         let present = snapshot(draft, stack);
         save(draft, release, present);
+        release.outcome = match verdict::of(draft, release, &release.images) {
+            Verdict::Failed(reason) => Outcome::Failed(reason),
+            _ if is_deploying => Outcome::Unfinished,
+            Verdict::Works(_) | Verdict::Pending => Outcome::Good,
+        };
     }
     draft.put(history);
 }

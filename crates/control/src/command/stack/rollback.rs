@@ -77,7 +77,7 @@ pub fn roll_back_stack(
             "the rollback to release {number} has not finished, and goes on"
         ));
     }
-    releases::conclude(&mut history, &next);
+    releases::conclude(&mut history, &next, next.time());
     for later in history
         .releases
         .iter_mut()
@@ -133,11 +133,15 @@ fn saved<'a>(state: &'a State, history: &StackHistory, number: u64) -> Option<&'
 }
 
 /// A release with the replicas and labels that commands have set since the running one, where both releases agree in them.
+/// A number that returns to another service keeps its clients.
 fn with_later_settings(state: &State, history: &StackHistory, number: u64) -> Option<Revision> {
     let mut wanted = saved(state, history, number)?.clone();
     let running =
         saved(state, history, history.running).map_or(&[][..], |running| &running.services);
     for spec in &mut wanted.services {
+        for (index, clients) in super::service::open_numbers(state, spec) {
+            spec.endpoint.ports[index].from = clients;
+        }
         let released = running.iter().find(|released| released.name == spec.name);
         let present = state.named::<Service>(spec.name.as_str());
         let present = present.filter(|_| {

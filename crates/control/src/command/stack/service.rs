@@ -1,16 +1,18 @@
 //! The services of a stack.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::spec::ServiceSpec;
-use model::{Port, Protocol};
+use model::{Port, Protocol, Sources};
 
 use super::{DeployStep, Transition, about_name, stack_members};
 use crate::command::volume::{common_data, has_tasks};
-use crate::command::{CommandError, Request, Verb, admit};
-use crate::object::{Config, Kind, Secret, Service, StackHistory, is_placed};
+use crate::command::{Code, CommandError, Request, Verb, admit};
+use crate::object::{Config, Kind, Secret, Service, StackHistory, is_placed, stack_of};
 use crate::releases::verdict::{is_live, last_run};
+use crate::restrictions::ports::number;
+use crate::state::State;
 
 impl<'a> Transition<'a> {
     /// The stack's services that the wanted revision lacks.
@@ -19,6 +21,27 @@ impl<'a> Transition<'a> {
         let wanted = &self.wanted.services;
         all.retain(|it| wanted.iter().all(|spec| spec.name != it.spec.name));
         all
+    }
+
+    /// Refuses to hand a number that a label restricts to a service whose files do not say who may use it.
+    pub(super) fn check_heirs(&self, step: &DeployStep) -> Result<(), CommandError> {
+        let listed = self.listed(step).into_iter();
+        let open = listed.flat_map(|spec| {
+            open_numbers(&self.draft, spec)
+                .into_iter()
+                .map(move |open| (spec, open))
+        });
+        let refusals = Code::DroppedRestriction.each(open.map(|(spec, (index, clients))| {
+            let (label, port) = (ServiceSpec::PORTS_FROM, &spec.endpoint.ports[index]);
+            format!(
+                "port {} admits only {clients}, and would be open to all for {}: state the label {label}, or lift it by {label}=any",
+                port.published.unwrap_or(port.target), spec.name
+            )
+        }));
+        if refusals.is_empty() {
+            return Ok(());
+        }
+        Err(CommandError::NotAdmitted(refusals))
     }
 
     pub(super) fn prune_services(&mut self, services: Vec<Arc<Service>>) {
@@ -189,6 +212,43 @@ impl<'a> Transition<'a> {
             .for_each(|note| self.warn(note.to_string()));
         Ok(())
     }
+}
+
+/// The open ports of a spec whose numbers another service of its stack restricts by its label: each index, with those clients.
+pub(super) fn open_numbers(state: &State, spec: &ServiceSpec) -> Vec<(usize, Sources)> {
+    if spec.endpoint.ports.is_empty() || spec.any_label(ServiceSpec::PORTS_FROM).is_some() {
+        return Vec::new();
+    }
+    let others = state
+        .all::<Service>()
+        .map(|other| &other.spec)
+        .filter(|other| {
+            other.name != spec.name
+                && other.has_default_clients()
+                && stack_of(&other.labels) == stack_of(&spec.labels)
+        });
+    let ports = others.flat_map(|other| {
+        let unruled = other
+            .endpoint
+            .ports
+            .iter()
+            .filter(|port| port.from.is_empty());
+        unruled.filter_map(|port| Some((number(port)?, other.clients(port))))
+    });
+    let mut restricted = BTreeMap::from_iter(ports);
+    // Ports in host mode can share a number.
+    let own = state.named::<Service>(spec.name.as_str());
+    for number in own.iter().flat_map(|own| self::ports(&own.spec)) {
+        restricted.remove(&number);
+    }
+    let open = spec
+        .endpoint
+        .ports
+        .iter()
+        .enumerate()
+        .filter(|(_, port)| port.from.is_empty());
+    open.filter_map(|(index, port)| Some((index, restricted.get(&number(port)?)?.clone())))
+        .collect()
 }
 
 fn ports(spec: &ServiceSpec) -> impl Iterator<Item = (Port, Protocol)> {

@@ -12,7 +12,8 @@ impl ServiceSpec {
     /// The label of a service whose file was written for Compose: its only task resolves the service's names to itself.
     pub const COMPOSE: &str = "netd.compose";
     /// The label with which a request states that its last constraint for one node is a tie. Its value has the targets of the
-    /// binds on that node, one on each line. Only format 9 stores the label and the constraint, with the value `node`.
+    /// binds on that node, one on each line. A tab and a path may follow a target: its earlier source, if that is the same directory.
+    /// Only format 9 stores the label and the constraint, with the value `node`.
     pub const DATA_DIRS: &str = "netd.data-dirs";
     /// The label with the constraints that a takeover has added, separated by commas.
     pub const ADDED_CONSTRAINTS: &str = "moved-from-swarm.constraints";

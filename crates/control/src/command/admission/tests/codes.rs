@@ -91,7 +91,10 @@ const REFUSALS: &[Row] = &[
         after(
             world,
             &[relative("/a/data")],
-            [relative("/b/data"), with_directory("db", "/b/data")],
+            [
+                relative("/b/data"),
+                labelled(relative("/b/data"), "netd.scope", "node"),
+            ],
         )
     }),
     (Code::OtherFiles, |world| {

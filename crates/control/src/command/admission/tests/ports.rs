@@ -1,7 +1,7 @@
 //! Rule 5: a restriction ends only where it is named.
 
 use model::Sources;
-use model::spec::policy::TO;
+use model::spec::policy::{FROM, TO};
 
 use super::*;
 use crate::command::change_port_rule;
@@ -59,10 +59,28 @@ fn another_number_for_a_restricted_target_has_to_state_its_clients() {
 
 #[test]
 fn a_rule_and_a_label_both_hold() {
-    let mut world = cluster();
-    let spec = web(80, "192.0.2.0/25,203.0.113.0/24");
-    let id = world.run(labelled(spec, ServiceSpec::PORTS_FROM, OFFICE));
-    assert_eq!(clients(&world, id), "192.0.2.0/25");
+    for format in [Format::new(9), Format::NEWEST] {
+        let mut world = cluster_of(format);
+        let spec = web(80, "192.0.2.0/25,203.0.113.0/24");
+        let id = world.run(labelled(spec, ServiceSpec::PORTS_FROM, OFFICE));
+        assert_eq!(clients(&world, id), "192.0.2.0/25");
+    }
+}
+
+#[test]
+fn a_port_that_returns_by_a_rollback_is_no_way_around_a_restriction() {
+    let closed = labelled(in_stack(plain("web")), FROM, "none");
+    for (later, expected) in [
+        (web(81, OFFICE), OFFICE.to_owned()),
+        (closed, Sources::loopback().to_string()),
+        (web(81, ""), "all".to_owned()),
+    ] {
+        let mut world = cluster();
+        let id = world.run(web(80, ""));
+        world.run(later);
+        world.admit(Verb::Rollback { id, version: None });
+        assert_eq!(clients(&world, id), expected);
+    }
 }
 
 #[test]

@@ -125,3 +125,63 @@ fn the_upgrade_turns_stated_ties_into_records_and_adds_none() {
     world.admit(Verb::Restart(stated));
     assert_eq!(nodes(&world, stated), [Some(N2)]);
 }
+
+#[test]
+fn another_checkout_is_refused_unless_a_link_leads_to_the_same_directory() {
+    let [absolute, other] = ["/a/data", "/b/data"].map(|path| with_directory("db", path));
+    let relative = |spec: &ServiceSpec| with_stated_tie(spec.clone(), "n2");
+    let link = labelled(relative(&other), ServiceSpec::DATA_DIRS, "/data\t/a/data");
+    for (first, next, is_refused) in [
+        (absolute.clone(), other.clone(), false),
+        (absolute.clone(), relative(&other), true),
+        (relative(&absolute), other.clone(), true),
+        (relative(&absolute), link.clone(), false),
+    ] {
+        for format in [Format::new(9), Format::NEWEST] {
+            let mut world = cluster_of(format);
+            world.run(first.clone());
+            assert_eq!(
+                world.codes_of(next.clone()).contains(&Code::OtherFiles),
+                is_refused
+            );
+        }
+    }
+    // A link is no consent to leave the node.
+    let mut world = cluster();
+    world.run(relative(&absolute));
+    set(&mut world, N2, Availability::Drain);
+    let id = world.run(link);
+    assert_eq!(nodes(&world, id), [None]);
+}
+
+#[test]
+fn a_path_that_replaces_a_directory_ties_only_if_its_node_reports_it() {
+    let (mut world, id) = tied_to_n2();
+    let verb = put(&world.state, with_directory("db", "/mnt/nfs/db"));
+    world.ask(|draft| admit(draft, verb)).unwrap();
+    assert_eq!(world.service(id).holding_ties()[0].node, "n2");
+    let task = Task {
+        node: Some(N2),
+        ..crate::testing::task(7, world.service(id), 1)
+    };
+    world.decide(|draft| crate::volumes::ties::note(draft, &task, &[]));
+    assert_eq!(world.service(id).holding_ties(), []);
+}
+
+#[test]
+fn a_removal_is_no_way_around_a_tie() {
+    let mut world = cluster();
+    let id = world.run(in_stack(db()));
+    world.remove(id);
+    assert_eq!(
+        world.codes_of(replicas(3, in_stack(db()))),
+        [Code::ForkedData]
+    );
+    let renamed = in_stack(with_directory("pg", "/srv/db"));
+    assert_eq!(world.codes_of(renamed.clone()), [Code::OtherFiles]);
+    assert!(
+        !world
+            .codes_of(on("n1", renamed))
+            .contains(&Code::OtherFiles)
+    );
+}

@@ -92,7 +92,9 @@ fn history(world: &World) -> &StackHistory {
 #[test]
 fn a_rollback_restores_the_newest_good_release_before_the_running_one() {
     use Event::{Detached, Failed, Good, Interrupted, Other, Refused, Rollback, RollbackTo, Scale};
-    let table: [(&[Event], &str); 13] = [
+    let table: [(&[Event], &str); 15] = [
+        (&[Good("b"), Refused, Rollback], "a"),
+        (&[Good("b"), Refused, Good("b")], "a"),
         (&[Good("b")], "a"),
         (&[Good("b"), Good("b")], "a"),
         (&[Good("b"), Scale], "a"),
@@ -146,6 +148,21 @@ fn the_leader_records_the_outcome_of_a_release_without_its_client() {
 }
 
 #[test]
+fn a_refused_deploy_leaves_a_release_to_settle() {
+    let mut world = after(world(), &[Event::Good("a")]);
+    let last = DeployStep {
+        is_last: true,
+        ..only("web")
+    };
+    world
+        .ask(|draft| deploy_stack(draft, SHOP, &release("b"), &last))
+        .unwrap();
+    let world = after(world, &[Event::Refused]);
+    assert_eq!(history(&world).release(2).unwrap().outcome, Outcome::Good);
+    assert_eq!(running_release(&after(world, &[Event::Rollback])), "b");
+}
+
+#[test]
 fn failed_deploys_displace_no_good_release() {
     let failures = [Event::Failed("x"), Event::Failed("y")].repeat(8);
     let world = after(world(), &[&[Event::Good("a")][..], &failures].concat());
@@ -170,7 +187,12 @@ fn failed_deploys_displace_no_good_release() {
 #[test]
 fn the_previous_revision_of_format_9_becomes_a_release() {
     // Its node has not reported that it knows format 10.
-    let events = [Event::Good("a"), Event::Good("b"), Event::Interrupted("c")];
+    let events = [
+        Event::Good("a"),
+        Event::Good("b"),
+        Event::Failed("x"),
+        Event::Interrupted("c"),
+    ];
     let old = || after(World::with_nodes(1), &events);
     assert!(!old().state.has_format_10() && history(&old()).releases.is_empty());
     assert_eq!(running_release(&after(old(), &[Event::Rollback])), "b");

@@ -171,3 +171,40 @@ fn the_rollback_of_a_member_fits_the_new_list_of_its_network() {
         .unwrap();
     assert_eq!(web(&world).spec.any_label(FROM), Some("api"));
 }
+
+#[test]
+fn a_number_that_changes_its_service_stays_restricted() {
+    let with = |name, clients: Option<&str>| {
+        let mut spec = spec(name);
+        spec.labels.extend(
+            clients.map(|clients| (ServiceSpec::PORTS_FROM.to_owned(), clients.to_owned())),
+        );
+        spec.endpoint.ports.push(model::spec::PublishSpec {
+            mode: model::PublishMode::Host,
+            ..port(80)
+        });
+        revision(vec![spec])
+    };
+    let pruning = |wanted: &Revision| DeployStep {
+        prune: true,
+        ..whole(wanted)
+    };
+    let (mut world, restricted) = (world(), with("admin", Some("192.0.2.0/24")));
+    deploy(&mut world, &with("web", None));
+    step(&mut world, &restricted, &pruning(&restricted));
+    for (clients, is_refused) in [(None, true), (Some("any"), false)] {
+        let (next, mut draft) = (
+            with("site", clients),
+            Draft::new(&world.state, world.time, 7),
+        );
+        assert_eq!(
+            deploy_stack(&mut draft, SHOP, &next, &pruning(&next)).is_err(),
+            is_refused
+        );
+    }
+    roll_back(&mut world);
+    assert_eq!(
+        web(&world).spec.endpoint.ports[0].from.to_string(),
+        "192.0.2.0/24"
+    );
+}
