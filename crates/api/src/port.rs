@@ -13,7 +13,7 @@ use crate::Protocol;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub struct PortRuleChange {
-    /// What the client dials.
+    /// The number that clients dial.
     pub port: u16,
     /// The protocol.
     pub protocol: Protocol,

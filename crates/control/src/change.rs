@@ -98,10 +98,11 @@ mod tests {
 
     #[test]
     fn a_change_has_the_kind_of_its_widest_part() {
+        type Part = (SpecChange, fn(&mut ServiceSpec));
         fn label(spec: &mut ServiceSpec, name: &str) {
             spec.labels.insert(name.to_owned(), "1".to_owned());
         }
-        let parts: [(SpecChange, fn(&mut ServiceSpec)); 8] = [
+        let parts: [Part; 8] = [
             (SpecChange::None, |spec| spec.docker.push('x')),
             (SpecChange::Handover, |spec| label(spec, Handover::LABEL)),
             (SpecChange::Access, |spec| label(spec, ServiceSpec::RATE)),

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use model::Id;
 use model::spec::{Availability, TaskSpec};
 
+use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::object::{Kind, Node, Service, Task, TaskState, UpdateState, is_placed, is_wanted};
-use crate::scheduler::{Room, meets};
+use crate::scheduler::Room;
 
 /// Checks running tasks against their nodes.
 #[derive(Debug, Default)]

@@ -7,9 +7,9 @@ use std::net::IpAddr;
 use model::Id;
 use model::edge::Places;
 
+use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::object::{Edge, FloatingAddress, Kind, Node, Service};
-use crate::scheduler::meets;
 use crate::state::State;
 
 #[derive(Debug, Default)]

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use model::Id;
 use model::spec::{Availability, TaskSpec};
 
+use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::object::{Endpoint, Node, NodeState, Service, Slot, Task, TaskState, TaskStatus};
-use crate::scheduler::meets;
 
 /// Creates tasks from a service's present spec. They share the common parts.
 #[derive(Debug)]

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use model::spec::{PublishSpec, TaskSpec, UpdateOrder};
 
+use crate::constraint::meets;
 use crate::object::{Endpoint, Node, Published, Service, Task, TaskState, UpdateState};
-use crate::scheduler::meets;
 use crate::state::State;
 use crate::volumes::claim::scopes;
 use crate::volumes::ties::has_one_writer;

@@ -4,7 +4,6 @@
 //! each task. Tasks of global services have a node already, which only has to fit.
 
 mod balance;
-mod constraint;
 mod failures;
 mod fit;
 mod host_ports;
@@ -18,8 +17,8 @@ use std::sync::Arc;
 use model::Id;
 use model::spec::Availability;
 
+use crate::constraint::meets;
 pub(crate) use balance::plan_moves;
-pub use constraint::meets;
 pub(crate) use node_info::Room;
 
 use crate::draft::Draft;

@@ -121,7 +121,7 @@ impl Rate {
     /// The highest count.
     pub const MAX: u32 = 1_000_000;
 
-    /// What a request states as `none` to end a limit, since a missing rate states nothing. It is never stored.
+    /// The value that a request states as `none` to end a limit, since a missing rate states nothing. It is never stored.
     pub const NONE: Self = Self {
         count: 0,
         is_per_minute: false,

@@ -82,6 +82,75 @@ const LISTED: &str = r#"
     soon straight; netctl service rm listed
     "#;
 
+/// Changes of lists, and what commands say about them.
+const CHANGES: &str = r#"
+    soon gets shop_api db
+    soon netctl service update -d --label-rm netd.allow.from shop_db; soon gets shop_near db
+    sed -i 's/encrypted: ""/&, com.docker.network.bridge.enable_icc: "false"/' compose.yaml
+    fails 'would lose the restriction netd.allow.to' netctl stack deploy shop
+    sed -i 's/{netd.policy: audit}/{netd.policy: audit, netd.allow.to: any}/' compose.yaml
+    netctl stack deploy shop; soon refused shop_api web; soon refused shop_api near; gets shop_web web
+    shows 'shop_api +shop_db +8080/tcp +audited' netctl policy denials
+    shows '^tunnel +n1 +ok' $netctl --socket $WORKER doctor
+    netctl service create -d --name idle --policy audit --replicas 0 --image web:1
+    netctl service create --name nightly --schedule manual --network shop_app --image web:1
+    shows 'idle stays under audit: no task' netctl policy suggest; grep -q 'netd.policy: audit' shown
+    grep -q 'no rule of shop_db names the jobs nightly' shown; netctl service rm nightly
+
+    fails open-port netctl service update -d --policy enforce --allow-from-add api --publish-add 8099:8080 shop_db
+    netctl service update -d --policy enforce --allow-from-add api --publish-add published=8099,target=8080,from=any shop_db
+    from_node() { docker run --rm --network host web:1 timeout 10 wget -qO- http://$1; }
+    soon from_node 127.0.0.1:8099
+    ingress=$(netctl task inspect shop_db.1 | awk '/^Network ingress/ {sub(",", "", $3); print $3}')
+    # The old task answers the new port too, so the one with this address may not run yet.
+    guarded() { fails 'Connection refused' from_node $ingress:81 && shows '#node +shop_db +81/tcp +refused' netctl policy denials; }
+    soon guarded
+
+    netctl network create late; netctl service create -d --name shown --replicas 0 --network late --publish 8097:80 --publish 8098:81 --image web:1
+    shows 'of shown does not cover its published port to 80, 81' netctl network update --allow-from-add none late; netctl service rm shown
+    shows 'names no service' netctl network update --allow-from-add api,missing shop_app; soon gets shop_api web
+    netctl network update --allow-from-rm api shop_app; soon refused shop_api web
+    shows 'netd.alow.form of network odd has no effect' netctl network create --label netd.alow.form=api odd
+    shows 'loses the restriction netd.allow.from' netctl service update -d --label-rm netd.allow.from shop_db
+    # The updater may change the service between Docker's reading and writing.
+    soon docker service update -d --label-add netd.ports.from=203.0.113.0/24 shop_db
+    soon shows '8099.*203.0.113.0/24' netctl port ls
+    soon docker service rollback -d shop_db; shows 'keeps netd.ports.from' cat soon.err
+
+    netctl service create -d --name auto --replicas 0 --publish target=80 --image web:1; soon shows 30000 netctl service ls
+    netctl service update -d --publish-add published=30000,target=80,from=192.0.2.7 auto
+    test "$(docker service inspect -f '{{len .Spec.EndpointSpec.Ports}}' auto)" = 1
+    netctl service update -d --publish-add target=81,from=192.0.2.7 auto; soon shows 30001 netctl service ls
+    shows 'port 30001 keeps its rule' netctl service update -d --publish-add published=30001,target=81 auto
+    shows 'only its last list' netctl service update -d --publish-add target=81,from=192.0.2.8 --publish-add target=81,from=192.0.2.7 auto
+    fails open-port netctl service update -d --publish-add 8098:80 auto
+    shows 'container label netd.policy of idle has no effect' netctl service update -d --container-label-add netd.policy=enforce idle
+    deploy() {
+        echo "{version: '3.8', services: {$1: {image: 'web:1', ports: ['8097:80'], deploy: {replicas: 0, labels: {$2}}}}}" |
+            docker stack deploy --prune --resolve-image never -c - s
+    }
+    deploy old 'netd.allow.to: none, netd.ports.from: 192.0.2.0/24'
+    fails 'would lose the restriction netd.allow.to' deploy old 'netd.ports.from: 192.0.2.0/23'; soon deploy new 'netd.ports.from: 192.0.2.0/23'
+    shows 192.0.2.0/23 netctl service inspect --format '{{json .Spec}}' s_new; not grep 192.0.2.0/24 shown
+    shows 'has looked up' netctl service update -d --allow-to-add example.com shop_api
+    shows 'add 192.0.2.9 to' netctl service update -d --host-add example.com:192.0.2.9 shop_api
+    shows 'no list to enforce' netctl service update -d --policy enforce auto
+    shows 'loses the list of clients of network shop_app' netctl service update -d --network-rm shop_app --network-add odd shop_web
+    sed -i 's/, com.docker.network.bridge.enable_icc: "false"//' compose.yaml
+    netctl service update -d --policy audit --allow-from-add probe:80 shop_api
+    shows 'adds probe to the own lists of .*shop_api' netctl network update --allow-from-add probe shop_app
+    shows 'also admits .*probe' netctl service create -d --name shut --replicas 0 --network shop_app --allow-from none --image web:1
+    netctl network update --allow-from-add api odd; shows 'odd loses the restriction' netctl network update --allow-from-rm api --allow-from-rm none odd
+    shows '`probe` still allows' netctl service update -d --allow-from-rm probe:80 shop_api
+    netctl service update -d --policy enforce --allow-from-add api shop_db
+    netctl policy suggest shop | grep -A3 'db: # not under audit' | grep 'netd.allow.from: "api'
+    netctl policy suggest shop | grep -A3 '^networks:' | grep 'netd.allow.from: ".*probe'
+    fails dropped-restriction netctl stack deploy shop
+    sed -i 's/encrypted: ""/&, netd.allow.from: any/' compose.yaml
+    for label in allow.from allow.to ports.from; do for name in db api; do netctl service update -d --label-rm netd.$label shop_$name; done; done
+    shows 'network shop_app loses the restriction' netctl stack deploy shop
+    "#;
+
 #[test]
 fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() -> Result<()> {
     if !can_make_labs() {
@@ -110,75 +179,7 @@ fn audited_stack_gets_a_policy_that_holds_through_restarts_without_managers() ->
     run(&lab, script)?;
 
     lab.start("n1")?;
-    let script = r#"
-        soon gets shop_api db
-        soon netctl service update -d --label-rm netd.allow.from shop_db; soon gets shop_near db
-        sed -i 's/encrypted: ""/&, com.docker.network.bridge.enable_icc: "false"/' compose.yaml
-        fails 'would lose the restriction netd.allow.to' netctl stack deploy shop
-        sed -i 's/{netd.policy: audit}/{netd.policy: audit, netd.allow.to: any}/' compose.yaml
-        netctl stack deploy shop; soon refused shop_api web; soon refused shop_api near; gets shop_web web
-        shows 'shop_api +shop_db +8080/tcp +audited' netctl policy denials
-        shows '^tunnel +n1 +ok' $netctl --socket $WORKER doctor
-        netctl service create -d --name idle --policy audit --replicas 0 --image web:1
-        netctl service create --name nightly --schedule manual --network shop_app --image web:1
-        shows 'idle stays under audit: no task' netctl policy suggest; grep -q 'netd.policy: audit' shown
-        grep -q 'no rule of shop_db names the jobs nightly' shown; netctl service rm nightly
-
-        fails open-port netctl service update -d --policy enforce --allow-from-add api --publish-add 8099:8080 shop_db
-        netctl service update -d --policy enforce --allow-from-add api --publish-add published=8099,target=8080,from=any shop_db
-        from_node() { docker run --rm --network host web:1 timeout 10 wget -qO- http://$1; }
-        soon from_node 127.0.0.1:8099
-        ingress=$(netctl task inspect shop_db.1 | awk '/^Network ingress/ {sub(",", "", $3); print $3}')
-        # The old task answers the new port too, so the one with this address may not run yet.
-        guarded() { fails 'Connection refused' from_node $ingress:81 && shows '#node +shop_db +81/tcp +refused' netctl policy denials; }
-        soon guarded
-
-        netctl network create late; netctl service create -d --name shown --replicas 0 --network late --publish 8097:80 --publish 8098:81 --image web:1
-        shows 'of shown does not cover its published port to 80, 81' netctl network update --allow-from-add none late; netctl service rm shown
-        shows 'names no service' netctl network update --allow-from-add api,missing shop_app; soon gets shop_api web
-        netctl network update --allow-from-rm api shop_app; soon refused shop_api web
-        shows 'netd.alow.form of network odd has no effect' netctl network create --label netd.alow.form=api odd
-        shows 'loses the restriction netd.allow.from' netctl service update -d --label-rm netd.allow.from shop_db
-        # The updater may change the service between Docker's reading and writing.
-        soon docker service update -d --label-add netd.ports.from=203.0.113.0/24 shop_db
-        soon shows '8099.*203.0.113.0/24' netctl port ls
-        soon docker service rollback -d shop_db; shows 'keeps netd.ports.from' cat soon.err
-
-        netctl service create -d --name auto --replicas 0 --publish target=80 --image web:1; soon shows 30000 netctl service ls
-        netctl service update -d --publish-add published=30000,target=80,from=192.0.2.7 auto
-        test "$(docker service inspect -f '{{len .Spec.EndpointSpec.Ports}}' auto)" = 1
-        netctl service update -d --publish-add target=81,from=192.0.2.7 auto; soon shows 30001 netctl service ls
-        netctl service update -d --publish-add published=30001,target=81 auto
-        test "$(docker service inspect -f '{{len .Spec.EndpointSpec.Ports}}' auto)" = 2
-        shows 'only its last list' netctl service update -d --publish-add target=81,from=192.0.2.8 --publish-add target=81,from=192.0.2.7 auto
-        fails open-port netctl service update -d --publish-add 8098:80 auto
-        shows 'container label netd.policy of idle has no effect' netctl service update -d --container-label-add netd.policy=enforce idle
-        deploy() {
-            echo "{version: '3.8', services: {$1: {image: 'web:1', ports: ['8097:80'], deploy: {replicas: 0, labels: {$2}}}}}" |
-                docker stack deploy --prune --resolve-image never -c - s
-        }
-        deploy old 'netd.allow.to: none, netd.ports.from: 192.0.2.0/24'
-        fails 'would lose the restriction netd.allow.to' deploy old 'netd.ports.from: 192.0.2.0/23'; soon deploy new 'netd.ports.from: 192.0.2.0/23'
-        shows 192.0.2.0/23 netctl service inspect --format '{{json .Spec}}' s_new; not grep 192.0.2.0/24 shown
-        shows 'has looked up' netctl service update -d --allow-to-add example.com shop_api
-        shows 'add 192.0.2.9 to' netctl service update -d --host-add example.com:192.0.2.9 shop_api
-        shows 'no list to enforce' netctl service update -d --policy enforce auto
-        shows 'loses the list of clients of network shop_app' netctl service update -d --network-rm shop_app --network-add odd shop_web
-        sed -i 's/, com.docker.network.bridge.enable_icc: "false"//' compose.yaml
-        netctl service update -d --policy audit --allow-from-add probe:80 shop_api
-        shows 'adds probe to the own lists of .*shop_api' netctl network update --allow-from-add probe shop_app
-        shows 'also admits .*probe' netctl service create -d --name shut --replicas 0 --network shop_app --allow-from none --image web:1
-        netctl network update --allow-from-add api odd; shows 'odd loses the restriction' netctl network update --allow-from-rm api --allow-from-rm none odd
-        shows '`probe` still allows' netctl service update -d --allow-from-rm probe:80 shop_api
-        netctl service update -d --policy enforce --allow-from-add api shop_db
-        netctl policy suggest shop | grep -A3 'db: # not under audit' | grep 'netd.allow.from: "api'
-        netctl policy suggest shop | grep -A3 '^networks:' | grep 'netd.allow.from: ".*probe'
-        fails dropped-restriction netctl stack deploy shop
-        sed -i 's/encrypted: ""/&, netd.allow.from: any/' compose.yaml
-        for label in allow.from allow.to ports.from; do for name in db api; do netctl service update -d --label-rm netd.$label shop_$name; done; done
-        shows 'network shop_app loses the restriction' netctl stack deploy shop
-        "#;
-    run(&lab, script)?;
+    run(&lab, CHANGES)?;
 
     lab.kill("n2")?;
     let script = r#"

@@ -190,12 +190,9 @@ impl Step {
     /// Whether a rule refuses it while the database has data.
     pub(super) fn is_judged(self, kind: Kind) -> bool {
         let is_owned = !matches!(kind, Kind::Unnamed | Kind::SharedDevice);
-        match self {
-            Self::Scale(replicas) => replicas > 1 && is_owned && kind != Kind::PerSlot,
-            Self::Rival(_) => is_owned,
-            Self::Rename { prunes, .. } => !prunes && kind != Kind::Unnamed,
-            _ => false,
-        }
+        matches!(self, Self::Scale(2..)) && is_owned && kind != Kind::PerSlot
+            || matches!(self, Self::Rival(_)) && is_owned
+            || matches!(self, Self::Rename { prunes: false, .. }) && kind != Kind::Unnamed
     }
 
     pub(super) const fn may_be_refused(self) -> bool {

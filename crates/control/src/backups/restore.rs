@@ -215,7 +215,7 @@ pub fn left_out<'a>(
             .max();
         may_come != Some(false)
             && state.get::<Node>(node).is_some_and(|it| {
-                crate::scheduler::meets(it, &service.spec.task.placement.constraints)
+                crate::constraint::meets(it, &service.spec.task.placement.constraints)
             })
     };
     sharers(state, volume)

@@ -11,7 +11,7 @@ use model::spec::policy::{FROM, MODE, RESTRICTING};
 use model::spec::{NetworkSpec, PublishSpec, ServiceSpec};
 
 use crate::object::Network;
-use crate::restrictions::ports::number;
+use crate::restrictions::ports::key;
 use crate::state::State;
 
 /// A service with its networks.
@@ -157,19 +157,19 @@ impl<'a> Access<'a> {
         Some((source, old.from.values().flatten().cloned().collect()))
     }
 
-    /// The numbers that both specs publish, and whose clients or rates differ.
+    /// The ports that both specs publish, and whose clients or rates differ.
     fn port_changes(&self, next: &Self, replaces_all: bool) -> Vec<String> {
         let old_ports = self.spec.endpoint.ports.iter();
-        let old_ports =
-            BTreeMap::from_iter(old_ports.filter_map(|port| Some((number(port)?, port))));
+        let old_ports = BTreeMap::from_iter(old_ports.map(|port| (key(port), port)));
         let mut texts = Vec::new();
         for new in &next.spec.endpoint.ports {
-            let Some(((number, _), old)) =
-                number(new).and_then(|number| old_ports.get_key_value(&number))
-            else {
+            let Some(old) = old_ports.get(&key(new)) else {
                 continue;
             };
-            let port = format!("port {number} of {}", next.spec.name);
+            let port = match new.published {
+                Some(number) => format!("port {number} of {}", next.spec.name),
+                None => format!("the port to {} of {}", new.target, next.spec.name),
+            };
             let (had, has) = (self.spec.clients(old), next.spec.clients(new));
             let [gains, loses] = [!had.covers(&has), !has.covers(&had)];
             // `--publish-add` replaces a list, where an operator may have meant to add to it.

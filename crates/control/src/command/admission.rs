@@ -39,7 +39,7 @@ pub struct Request<'a> {
     pub observed: &'a Observed,
 }
 
-/// What is asked for. A `version` is that of the service which the client has seen.
+/// The kind of a request. A `version` is that of the service which the client has seen.
 #[derive(Clone, Debug)]
 pub enum Verb<'a> {
     Create(ServiceSpec),
@@ -74,12 +74,12 @@ pub enum Verb<'a> {
     },
 }
 
-/// What only nodes know, as they have answered before the transaction.
+/// The facts that only nodes know, as they have answered before the transaction.
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
     /// The directories of volumes without a record, by the names of the volumes.
     pub copies: BTreeMap<String, Vec<FoundCopy>>,
-    /// What the dockerd of a takeover has got since its journal was written.
+    /// The names and ports that the dockerd of a takeover has got since its journal was written.
     pub swarm_claims: Vec<SwarmClaim>,
 }
 
@@ -210,12 +210,14 @@ fn store(
 ) -> Result<Id, CommandError> {
     let spec = proposal.spec.clone();
     let Some(present) = proposal.present.as_deref() else {
-        let earlier = match verb {
-            Verb::Restore {
-                unnamed: Some(unnamed),
-                ..
-            } => Some(unnamed),
-            _ => unnamed::left_for(draft, &spec),
+        let earlier = if let Verb::Restore {
+            unnamed: Some(unnamed),
+            ..
+        } = verb
+        {
+            Some(unnamed)
+        } else {
+            unnamed::left_for(draft, &spec)
         };
         return service::create(draft, id, spec, earlier.cloned()).map(|()| id);
     };
@@ -339,7 +341,11 @@ impl<'a> Verb<'a> {
     const fn files(&self) -> Option<&'a [ServiceSpec]> {
         match self {
             Self::Deploy { files, .. } | Self::Restore { files, .. } => Some(files),
-            _ => None,
+            Self::Create(_)
+            | Self::Update { .. }
+            | Self::Scale { .. }
+            | Self::Restart(_)
+            | Self::Rollback { .. } => None,
         }
     }
 

@@ -1,4 +1,4 @@
-//! What admission finds about a request. An entry of the table declares a code, its severity, and its lines in the manual.
+//! The findings about a request. An entry of the table declares a code, its severity, and its lines in the manual.
 //!
 //! To add a finding, add an entry and a row in `admission/tests`, and generate `docs/findings.md` again:
 //! `NETD_WRITE_DOCS=1 cargo xtask test reference_is_current`. Scripts look for the names, so none may change.

@@ -7,9 +7,9 @@ use model::spec::{
 };
 
 use super::{CommandError, VolumeRefusal};
+use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::object::{Network, Node, Service, TaskState, Volume};
-use crate::scheduler::meets;
 use crate::state::State;
 use crate::volumes::claim::{mounts, named_mounts};
 use crate::volumes::usage::may_name;

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use model::Id;
 
 use super::{dismiss, is_filled, tasks_in};
+use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::new_tasks::{NewTasks, takes_task};
 use crate::object::{Node, Service, Slot};
-use crate::scheduler::meets;
 
 pub(super) fn decide(draft: &mut Draft, service: &Service, nodes: &BTreeSet<Id>) {
     let new = LazyCell::new(|| NewTasks::of(service));

@@ -8,9 +8,9 @@ use model::Id;
 use model::spec::Availability;
 
 use super::{all, moves};
+use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::object::{Node, NodeState, Service, Task, Volume, is_wanted};
-use crate::scheduler::meets;
 use crate::state::State;
 use crate::time::Time;
 use crate::volumes::claim;

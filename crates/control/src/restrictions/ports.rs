@@ -27,7 +27,7 @@ pub type Number = (Port, Protocol);
 
 /// A service knows a port whose number is chosen automatically by its target, as the allocator does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
+pub(crate) enum Key {
     Number(Number),
     Target(Port, Protocol, PublishMode),
 }
@@ -60,7 +60,7 @@ pub(crate) fn number(port: &PublishSpec) -> Option<Number> {
     Some((port.published?, port.protocol))
 }
 
-fn key(port: &PublishSpec) -> Key {
+pub(crate) fn key(port: &PublishSpec) -> Key {
     number(port).map_or(
         Key::Target(port.target, port.protocol, port.mode),
         Key::Number,

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use model::Id;
 
-use super::constraint::label;
 use super::fit::misfit;
 use super::node_info::{NodeInfo, NodeSet};
+use crate::constraint::label;
 use crate::object::{Node, Service, Task, TaskMove};
 use crate::state::State;
 

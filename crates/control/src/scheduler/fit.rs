@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::spec::Platform;
 
-use super::constraint::{architecture, meets};
 use super::node_info::{NodeInfo, host_ports};
+use crate::constraint::{architecture, meets};
 use crate::object::{NodeState, Slot, Task};
 
 /// The first filter that excludes a node, in the order of the checks.

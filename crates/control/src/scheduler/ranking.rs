@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use model::Id;
 
-use super::constraint::label;
 use super::fit::misfit;
 use super::node_info::{NodeInfo, Rank};
+use crate::constraint::label;
 use crate::object::Task;
 
 /// Yields the best node for each of several equal tasks. A node comes as often as it has room.

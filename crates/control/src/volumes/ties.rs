@@ -10,9 +10,9 @@ use model::spec::{Availability, Constraint, Mode, Mount, Operator, ServiceSpec, 
 
 use super::claim::{ScopeLabel, is_single, mounts, writes_any};
 use super::unnamed::keeps_unnamed;
+use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::object::{LeftTies, Node, Service, Task, TaskState, Tie, stack_of};
-use crate::scheduler::meets;
 use crate::state::State;
 
 /// Most ties of one service, with those of its earlier specs.
@@ -199,7 +199,8 @@ pub(crate) fn note(draft: &mut Draft, task: &Task, targets: &[String]) {
         let Source::Bind { path, .. } = &mount.source else {
             continue;
         };
-        if !targets.contains(&mount.target) {
+        let is_stated = ties.iter().any(|tie| tie.source == *path && tie.is_stated);
+        if !targets.contains(&mount.target) && (!is_stated || mount.is_read_only) {
             // A path that has only taken the place of a directory has turned out to be none of the node's own.
             ties.retain(|tie| tie.source != *path || tie.is_stated || tie.has_files);
             continue;

@@ -10,7 +10,7 @@ use model::spec::{Mount, Process, Source};
 const OF_SYSTEM: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/log"];
 
 /// `f_type` of statfs(2) for the file systems that other nodes may see, too.
-const SHARED_FILE_SYSTEMS: [u32; 15] = [
+const SHARED_FILE_SYSTEMS: [rustix::fs::FsWord; 15] = [
     0x6969,      // NFS
     0x517B,      // SMB
     0xFF53_4D42, // CIFS
@@ -81,7 +81,7 @@ pub(super) fn is_own(path: &Path) -> bool {
         && fs::canonicalize(path).is_ok_and(|real| real.is_dir() && !is_of_system(&real));
     is_data
         && rustix::fs::statfs(path)
-            .is_ok_and(|system| !SHARED_FILE_SYSTEMS.contains(&(system.f_type as u32)))
+            .is_ok_and(|system| !SHARED_FILE_SYSTEMS.contains(&system.f_type))
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::refusal::Refusal;
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What the dockerds have, if one of the specs may take any of it, and a warning if a dockerd does not answer.
+/// The claims of the dockerds, if one of the specs may take any of them, and a warning if a dockerd does not answer.
 pub(super) async fn observe(
     agent: &ThisNode,
     state: &State,

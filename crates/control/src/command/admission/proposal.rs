@@ -28,7 +28,7 @@ pub(super) struct Proposal {
     pub(super) lifted: Vec<&'static str>,
     /// The indexes of the ports for which it has stated `from=any`.
     pub(super) opened: BTreeSet<usize>,
-    /// What has been found on the way.
+    /// The findings so far.
     pub(super) findings: Vec<Finding>,
 }
 

@@ -8,9 +8,9 @@ use model::spec::{Availability, ServiceSpec};
 
 use super::{BadEdge, ports};
 use crate::command::CommandError;
+use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::object::{Edge, FloatingAddress, Node, NodeContainers, Service};
-use crate::scheduler::meets;
 use crate::state::State;
 use crate::time::Time;
 

@@ -9,9 +9,9 @@ use model::spec::ServiceSpec;
 
 use super::{BadEdge, change};
 use crate::command::CommandError;
+use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::object::{Edge, FloatingAddress, Node, NodeContainers, Service, StandalonePort};
-use crate::scheduler::meets;
 use crate::state::State;
 
 /// Replaces the ports of an address, and returns it.

@@ -9,8 +9,8 @@ use model::spec::ServiceSpec;
 
 use super::holders::AddressReport;
 use super::ports::{exposure, is_on_host};
+use crate::constraint::meets;
 use crate::object::{Edge, FloatingAddress, Node, Service};
-use crate::scheduler::meets;
 use crate::state::State;
 
 /// Warnings for an update, as far as the managers' state shows them.

@@ -7,9 +7,9 @@ use model::spec::Availability;
 
 use super::{VolumeRefusal, unknown_volumes};
 use crate::command::CommandError;
+use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::object::{Node, NodeVolumes, Service, VolumeFiles};
-use crate::scheduler::meets;
 use crate::state::State;
 use crate::volumes::usage::joined_by;
 use crate::volumes::{self, claim};

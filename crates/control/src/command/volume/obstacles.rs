@@ -5,8 +5,9 @@ use std::sync::Arc;
 use model::spec::{Availability, MAX_REPLICAS, ServiceSpec};
 
 use super::writers::has_tasks;
+use crate::constraint::meets;
 use crate::object::{Node, Service, Slot, Task, TaskState, Volume};
-use crate::scheduler::{Room, meets};
+use crate::scheduler::Room;
 use crate::state::State;
 use crate::volumes::claim::{self, Claim, DataMount, data_mounts};
 use crate::volumes::ties;

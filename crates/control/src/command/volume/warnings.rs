@@ -7,8 +7,8 @@ use model::spec::{Constraint, Mode, Mount, Operator, ServiceSpec, Source, Update
 
 use super::writers::{MANY_WRITERS, data_paths, has_tasks, is_cache, rivals};
 use crate::command::finding::{Code, Finding};
+use crate::constraint::meets;
 use crate::object::{Node, Service, Slot, Volume};
-use crate::scheduler::meets;
 use crate::state::State;
 use crate::template;
 use crate::volumes::claim::{self, Claim, ScopeLabel, data_mounts, is_shared_device, mounts};

@@ -5,9 +5,9 @@ use std::path::Path;
 
 use model::spec::{Labels, MAX_REPLICAS, Mount, ServiceSpec, Source};
 
+use crate::constraint::meets;
 use crate::object::{Node, Service, Slot, Volume};
 use crate::releases::verdict::{is_live, last_run};
-use crate::scheduler::meets;
 use crate::state::State;
 use crate::volumes::claim::{
     self, ScopeLabel, data_mounts, device_of, is_shared_device, mounts, written_paths,

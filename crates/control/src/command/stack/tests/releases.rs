@@ -4,7 +4,7 @@ use super::others::{change_web, release, running_release};
 use super::*;
 use crate::object::{Outcome, Update, UpdateState};
 
-/// What happens to a stack.
+/// An event in the life of a stack.
 #[derive(Clone, Copy, Debug)]
 enum Event {
     /// A deploy that sees its tasks run.

@@ -40,7 +40,7 @@ fn is_equal(node: &Node, key: &str, value: &str) -> Option<bool> {
 }
 
 /// Images name an architecture as Go does, and Swarm's nodes as uname(2) does.
-pub(super) fn architecture(name: &str) -> &str {
+pub(crate) fn architecture(name: &str) -> &str {
     match name {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -49,7 +49,7 @@ pub(super) fn architecture(name: &str) -> &str {
 }
 
 /// The value of a label, empty if the node does not have it; `None` if the key is not that of a label.
-pub(super) fn label<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
+pub(crate) fn label<'a>(node: &'a Node, key: &str) -> Option<&'a str> {
     let labels = [
         ("node.labels.", &node.spec.labels),
         ("engine.labels.", &node.description.labels),
