@@ -217,7 +217,7 @@ pub(crate) fn describe_history(history: &StackHistory) -> Vec<String> {
     }
     if !history.changed_by_others.is_empty() {
         lines.push(format!(
-            "Another client has since changed {}.",
+            "These services differ from that release, by another client or a partial rollback: {}.",
             history.changed_by_others.join(", ")
         ));
     }

@@ -142,7 +142,7 @@ async fn deploy(
     waiting: &Waiting,
     console: &mut Console<'_>,
 ) -> Result<(), Failure> {
-    let mut has_begun = false;
+    let mut has_changed = false;
 
     let result = async {
         let project = source::load(&wanted.source, &wanted.services).inspect_err(|_| {
@@ -163,12 +163,12 @@ async fn deploy(
                 console,
             )
             .await?;
-            has_begun = true;
             let is_new = before.services.is_empty();
             let Err(failure) = roll_out(client, (plan, before), report, waiting, console).await
             else {
                 return Ok(());
             };
+            has_changed = !console.outcome.changes.is_empty();
             let next = if options.rollback_on_failure && !is_new {
                 undo(client, hold, waiting, console).await
             } else {
@@ -179,7 +179,7 @@ async fn deploy(
         holding(client, waiting, console, work).await
     }
     .await;
-    if result.is_err() && !has_begun && !console.outcome.name.is_empty() {
+    if result.is_err() && !has_changed && !console.outcome.name.is_empty() {
         // An empty step records this deploy as a failed release. Otherwise `deploy || rollback` would undo the one before.
         let step = api::StackStep::default();
         let _ = timeout(

@@ -51,7 +51,7 @@ pub struct Service {
     #[serde(default)]
     pub rebalance: Option<crate::RebalanceStatus>,
     /// The directories that keep its tasks on one node.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub ties: Vec<crate::Tie>,
 }
 

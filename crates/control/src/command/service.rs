@@ -19,10 +19,11 @@ use super::{CommandError, UpkeepRefusal};
 use crate::change::{SpecChange, classify, copy_label};
 use crate::draft::Draft;
 use crate::object::{
-    Config, LeftTies, Network, PrunedService, Secret, Service, StackHistory, Stored,
-    UnnamedVolumes, Update, UpdateState, stack_of,
+    Config, LeftTies, Network, PrunedService, RemovedService, Secret, Service, StackHistory,
+    Stored, UnnamedVolumes, Update, UpdateState, Volume, stack_of,
 };
 use crate::restrictions::ports;
+use crate::volumes::claim::{is_single, mounts};
 use crate::volumes::{ties, unnamed};
 use crate::{format9, releases, template};
 
@@ -205,6 +206,7 @@ pub(super) fn remove(draft: &mut Draft, service: &Service) {
     unnamed::leave(draft, service);
     if draft.has_format_10() {
         ties::leave(draft, service);
+        leave_named_volumes(draft, service);
     } else {
         format9::leave_ties(draft, service);
     }
@@ -232,6 +234,37 @@ pub(super) fn remove(draft: &mut Draft, service: &Service) {
         draft.put(history);
     }
     draft.remove::<Service>(service.id);
+}
+
+/// Notes the name of a removed single task in the named volumes that it has written.
+fn leave_named_volumes(draft: &mut Draft, service: &Service) {
+    if !is_single(&service.spec) || service.has_stopped_replicas {
+        return;
+    }
+    let removed = RemovedService {
+        name: service.spec.name.to_string(),
+        stack: String::new(),
+        program: String::new(),
+        time: draft.time(),
+        volumes: UnnamedVolumes {
+            holder: service.id,
+            paths: Vec::new(),
+        },
+    };
+    let written = mounts(&service.spec.task).filter(|mount| !mount.is_read_only);
+    let volumes = written.filter_map(|mount| draft.named::<Volume>(mount.volume_name()?));
+    for id in Vec::from_iter(volumes.map(|volume| volume.id)) {
+        draft.change(id, |volume: &mut Volume| {
+            // An unnamed volume can be mounted by its name, too.
+            if volume
+                .left_by
+                .as_ref()
+                .is_none_or(|earlier| earlier.volumes.paths.is_empty())
+            {
+                volume.left_by = Some(removed.clone());
+            }
+        });
+    }
 }
 
 /// Refuses a spec that is invalid, that takes what another service has, or that refers to a missing object.

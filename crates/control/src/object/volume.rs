@@ -37,7 +37,7 @@ pub struct Volume {
     /// The last copies that recoveries have replaced. They are no contenders, and their nodes set them aside.
     #[serde(default)]
     pub superseded: Vec<NodeCopy>,
-    /// For an unnamed volume: the removed service that has had it.
+    /// The removed service that has had it: as an unnamed volume, or as a named one of its only task.
     #[serde(default)]
     pub left_by: Option<RemovedService>,
     /// Whether no service has claimed it since a restore. One that the backup lacks may have.
@@ -73,6 +73,7 @@ pub struct RemovedService {
     /// Unused.
     pub program: String,
     pub time: Time,
+    /// Without paths in the record of a named volume.
     pub volumes: super::UnnamedVolumes,
 }
 

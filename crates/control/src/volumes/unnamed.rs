@@ -142,7 +142,8 @@ pub(crate) fn left_for<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a U
     let removed = state
         .all::<Volume>()
         .filter_map(|volume| volume.left_by.as_ref());
-    let namesakes = removed.filter(|removed| removed.name == spec.name.as_str());
+    let namesakes = removed
+        .filter(|removed| removed.name == spec.name.as_str() && !removed.volumes.paths.is_empty());
     Some(&namesakes.max_by_key(|removed| removed.time)?.volumes)
 }
 

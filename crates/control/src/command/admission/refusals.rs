@@ -10,7 +10,7 @@ use super::{Request, Verb};
 use crate::command::finding::{Code, Finding};
 use crate::command::labels::prefixed_restrictions;
 use crate::command::volume::{common_data, new_obstacles, rivals};
-use crate::object::{LeftTies, Node, Service, Slot, Tie, stack_of};
+use crate::object::{LeftTies, Node, Service, Slot, Volume, stack_of};
 use crate::state::State;
 use crate::volumes::claim::{self, ScopeLabel, data_mounts, is_single, mounts};
 use crate::volumes::ties::{binds, follows_reports, holding};
@@ -52,29 +52,52 @@ pub(super) fn after_change(before: &State, after: &State, proposal: &Proposal) -
 /// Rule 3: further tasks would start on empty copies of a single task's files, or write beside it.
 fn forked_data(state: &State, proposal: &Proposal) -> Option<Finding> {
     let (spec, name) = (&proposal.spec, &proposal.spec.name);
-    let stays_single = !spec.mode.is_global() && spec.mode.tasks_at_a_time(0) <= 1;
-    if stays_single || spec.labels.contains_key(ScopeLabel::NAME) {
+    if !spec.mode.is_global() && spec.mode.tasks_at_a_time(0) <= 1 {
         return None;
     }
-    let directory = |ties: &[Tie]| {
+    let (volume, ties) = match proposal.present.as_deref() {
+        Some(present) if is_single(&present.spec) && !present.has_stopped_replicas => {
+            let claims = claim::first(present);
+            let is_claimed = |volume: &Volume| claims.iter().any(|claim| claim.name == volume.name);
+            (
+                owned_volume(state, spec, is_claimed),
+                present.holding_ties(),
+            )
+        }
+        Some(_) => return None,
+        None => {
+            let is_left = |volume: &Volume| {
+                volume
+                    .left_by
+                    .as_ref()
+                    .is_some_and(|removed| removed.name == name.as_str())
+            };
+            // Only the directories of a single task are reported.
+            let reported = proposal.ties.iter().filter(|tie| !tie.is_stated);
+            (
+                owned_volume(state, spec, is_left),
+                reported.cloned().collect(),
+            )
+        }
+    };
+    let scope = ScopeLabel::of(&spec.labels);
+    let directory = || {
         let tie = ties
             .iter()
-            .find(|tie| tie.has_files && writes(spec, &tie.source))?;
-        Some(format!("directory {} is on {}", tie.source, tie.node))
+            .find(|tie| tie.has_files && writes(spec, &tie.source) && scope.is_none())?;
+        Some((
+            format!("directory {} is on {}", tie.source, tie.node),
+            "; if all nodes see the same files, netd.scope=shared",
+        ))
     };
-    let data = match proposal.present.as_deref() {
-        Some(present) if is_single(&present.spec) && !present.has_stopped_replicas => {
-            owned_volume(state, present, spec).or_else(|| directory(&present.holding_ties()))
-        }
-        Some(_) => None,
-        // Only the directories of a single task are reported.
-        None => directory(&Vec::from_iter(
-            proposal.ties.iter().filter(|tie| !tie.is_stated).cloned(),
-        )),
-    }?;
+    // No other node sees the files of an owned volume.
+    let volume = volume
+        .filter(|_| scope != Some(ScopeLabel::Node))
+        .map(|text| (text, ""));
+    let (data, other_label) = volume.or_else(directory)?;
     Some(Code::ForkedData.with(format!(
         "service {name} cannot have several tasks: its {data}, and further tasks would start on empty copies, or write beside it. \
-         If each node may have its own copy, set the service's label netd.scope=node; if all nodes see the same files, netd.scope=shared"
+         If each node may have its own copy, set the service's label netd.scope=node{other_label}"
     )))
 }
 
@@ -82,18 +105,23 @@ fn writes(spec: &ServiceSpec, directory: &str) -> bool {
     binds(spec).any(|(mount, source)| source == directory && !mount.is_read_only)
 }
 
-/// An owned volume of a service that all tasks of its next `spec` would write.
-fn owned_volume(state: &State, present: &Service, spec: &ServiceSpec) -> Option<String> {
-    let (scaled, claims) = (state.service_with(spec), claim::first(present));
+/// An owned volume that the service has had, and that all tasks of its next `spec` would write.
+fn owned_volume(
+    state: &State,
+    spec: &ServiceSpec,
+    was_its_own: impl Fn(&Volume) -> bool,
+) -> Option<String> {
+    let scaled = state.service_with(spec);
     let volumes = data_mounts(&spec.task).filter(|mount| {
         mount.writes && !mount.is_claimed(&scaled) && ScopeLabel::of(mount.labels).is_none()
     });
     let mut names = volumes.filter_map(|mount| mount.name_in(&scaled, Slot::Number(1)));
-    names.find_map(|volume| {
+    names.find_map(|name| {
         let owner = state
-            .volume_owner(&volume)
-            .filter(|_| claims.iter().any(|claim| claim.name == volume))?;
-        Some(format!("volume {volume} is on {}", state.node_name(owner)))
+            .named::<Volume>(&name)
+            .filter(|volume| was_its_own(volume))?
+            .owner?;
+        Some(format!("volume {name} is on {}", state.node_name(owner)))
     })
 }
 
@@ -130,7 +158,7 @@ fn tied_elsewhere(state: &State, proposal: &Proposal) -> Option<Finding> {
     }
     let (_, tie) = holding(&proposal.ties, spec).find(|(_, tie)| tie.is_excluded(state, spec))?;
     Some(Code::TiedElsewhere.with(format!(
-        "service {} has its directory {} on {}, which its constraints exclude: copy the files to the new node, and use netctl's --force-data",
+        "service {} has its directory {} on {}, which its constraints exclude: copy the files to the new node, and deploy or update with netctl's --force-data",
         spec.name, tie.source, tie.node
     )))
 }

@@ -81,6 +81,12 @@ fn only_the_data_of_a_single_task_hinders_a_scale() {
         (with_volumes("db", 1, &["data{{.Task.Slot}}"]), &[], false),
         (with_volumes("db", 1, &[]), &[], false),
         (labelled(db(), "netd.scope", "node"), &[], false),
+        (labelled(db(), "netd.scope", "shared"), &[], false),
+        (
+            labelled(with_volumes("db", 1, &["data"]), "netd.scope", "shared"),
+            &[],
+            true,
+        ),
         (replicas(2, db()), &[], false),
         (replicas(2, db()), &[0], false),
         (replicas(2, with_volumes("db", 1, &["data"])), &[0], false),
@@ -175,6 +181,12 @@ fn a_removal_is_no_way_around_a_tie() {
     world.remove(id);
     assert_eq!(
         world.codes_of(replicas(3, in_stack(db()))),
+        [Code::ForkedData]
+    );
+    let id = world.run(with_volumes("store", 1, &["data"]));
+    world.remove(id);
+    assert_eq!(
+        world.codes_of(with_volumes("store", 3, &["data"])),
         [Code::ForkedData]
     );
     let renamed = in_stack(with_directory("pg", "/srv/db"));
