@@ -148,6 +148,9 @@ pub struct VolumeRestore {
     pub at: Option<Timestamp>,
     /// Takes the backup with this ID.
     pub snapshot: Option<String>,
+    /// Takes the output of `netd.backup.command` in place of the files.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub dump: bool,
     /// Restores into a new volume.
     pub new_name: Option<String>,
     /// The node for a new or lost volume.
@@ -223,7 +226,7 @@ pub struct VolumeToSave {
     pub label: Option<String>,
     /// Whether its last backup was not empty.
     pub had_data: bool,
-    /// The command to use instead of its files.
+    /// The command whose output is stored beside its files.
     pub dump: Option<TaskCommand>,
 }
 

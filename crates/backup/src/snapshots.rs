@@ -3,6 +3,7 @@
 //! A snapshot's host is the name of its volume, which restic groups by. Its tags have the rest of a [`BackupSnapshot`];
 //! snapshots without them belong to other programs, and are never touched.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use api::{BackupSnapshot, Timestamp};
@@ -12,6 +13,8 @@ use serde::Deserialize;
 pub(crate) const ID_LENGTH: usize = 8;
 /// Ends the host of empty backups, so that they displace no others.
 const EMPTY: &str = "/empty";
+/// Ends the host of a dump, so that the newest snapshot of a volume's own host has its files.
+const DUMP: &str = "/dump";
 
 /// The difference between clocks beyond which a backup is from the future.
 const MAX_SKEW: Duration = Duration::from_hours(1);
@@ -36,7 +39,11 @@ impl Listed {
         let number = |name| text(name)?.parse().ok();
         Some(BackupSnapshot {
             id: self.id.get(..ID_LENGTH)?.to_owned(),
-            name: self.hostname.trim_end_matches(EMPTY).to_owned(),
+            name: self
+                .hostname
+                .trim_end_matches(EMPTY)
+                .trim_end_matches(DUMP)
+                .to_owned(),
             cluster: text("netd")?.to_owned(),
             time: Timestamp(UNIX_EPOCH + Duration::from_millis(number("moment")?)),
             is_dump: text("dump")?.parse().ok()?,
@@ -66,12 +73,34 @@ pub(crate) fn options(snapshot: &BackupSnapshot) -> [String; 2] {
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
         .as_millis();
+    let suffix = if *is_dump && name != BackupSnapshot::STATE {
+        DUMP
+    } else if *bytes == 0 {
+        EMPTY
+    } else {
+        ""
+    };
     [
-        format!("--host={name}{}", if *bytes == 0 { EMPTY } else { "" }),
+        format!("--host={name}{suffix}"),
         format!(
             "--tag=netd={cluster},moment={moment},dump={is_dump},files={files},bytes={bytes},pause={pause_ms},volumes={volumes}"
         ),
     ]
+}
+
+/// Leaves one backup of each volume and moment: its dump if that `is_wanted` for the volume, and otherwise its files. Release
+/// 0.10.0 has stored dumps without files, which stay.
+pub fn keep_kind(all: &mut Vec<BackupSnapshot>, is_wanted: impl Fn(&str) -> bool) {
+    let moment = |snapshot: &BackupSnapshot| (snapshot.name.clone(), snapshot.time);
+    let with_files =
+        BTreeSet::from_iter(all.iter().filter(|snapshot| !snapshot.is_dump).map(moment));
+    all.retain(|snapshot| {
+        if is_wanted(&snapshot.name) {
+            snapshot.is_dump
+        } else {
+            !snapshot.is_dump || !with_files.contains(&moment(snapshot))
+        }
+    });
 }
 
 /// No backup can be picked.
@@ -115,7 +144,7 @@ pub fn newest<'a>(
         })
     };
     let none = || NoChoice::None(name.to_owned());
-    let holders = std::collections::BTreeSet::from_iter(
+    let holders = BTreeSet::from_iter(
         all.iter()
             .filter(|it| it.name == name)
             .map(|it| &it.cluster),
@@ -176,6 +205,20 @@ mod tests {
             newest(&all, ("data", &[]), &[], None),
             Err(NoChoice::Clusters(..))
         ));
+    }
+
+    #[test]
+    fn a_dump_counts_if_it_is_wanted_or_has_no_files_beside_it() {
+        let dump = |second| BackupSnapshot {
+            is_dump: true,
+            ..backup("data", "a", second, 1)
+        };
+        let (alone, files, beside) = (dump(1), backup("data", "a", 2, 1), dump(2));
+        for (is_wanted, newer) in [(false, &files), (true, &beside)] {
+            let mut all = vec![alone.clone(), files.clone(), beside.clone()];
+            keep_kind(&mut all, |_| is_wanted);
+            assert_eq!(all, [alone.clone(), newer.clone()]);
+        }
     }
 
     fn backup(name: &str, cluster: &str, second: u64, volumes: u64) -> BackupSnapshot {

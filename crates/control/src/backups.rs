@@ -24,7 +24,7 @@ pub use restore::{RestoreSource, inherit, left_out, lost_group, new_owner};
 
 /// `false` leaves a volume out; `allow-empty` accepts one that has lost all its files, and `owned` that other files are not covered.
 pub const LABEL: &str = "netd.backup";
-/// A command whose output is stored instead of the files.
+/// A command whose output is stored beside the files.
 pub const COMMAND: &str = "netd.backup.command";
 /// The command that reads such output into an empty volume.
 pub const LOAD: &str = "netd.backup.load";
@@ -505,7 +505,7 @@ pub fn unused_commands(state: &State) -> Vec<String> {
         .filter(|it| covers(state, it) && label(state, it, COMMAND).is_some());
     all.filter_map(|it| {
         Some(format!(
-            "the files of volume {} are backed up, and {COMMAND} is not used: {}",
+            "only the files of volume {} are backed up, and {COMMAND} is not used: {}",
             it.name,
             dump_obstacle(state, it)?
         ))

@@ -51,6 +51,14 @@ fn only_a_complete_dump_counts_and_is_loaded() -> Result<()> {
 }
 
 #[test]
+fn the_recipe_of_the_manual_restores_a_whole_postgresql_server() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    run_in_lab(crate::cluster::node_with("recipe", &[])?, "backups/recipe")
+}
+
+#[test]
 fn a_destroyed_cluster_returns_on_new_nodes_from_s3() -> Result<()> {
     if !can_make_labs() {
         return Ok(());

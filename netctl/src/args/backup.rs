@@ -126,6 +126,9 @@ pub(crate) struct Restore {
     /// Use the backup with this ID from `netctl backup ls`
     #[arg(long, value_name = "ID", conflicts_with = "at")]
     snapshot: Option<String>,
+    /// Have the task load the output of netd.backup.command into an empty volume, in place of the files
+    #[arg(long, conflicts_with = "snapshot")]
+    dump: bool,
     /// Restore into a new volume, and leave the present one alone
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
@@ -143,6 +146,7 @@ impl From<Restore> for VolumeRestore {
             volumes,
             at,
             snapshot,
+            dump,
             new_name,
             node,
             dry_run,
@@ -152,6 +156,7 @@ impl From<Restore> for VolumeRestore {
             volumes,
             at,
             snapshot,
+            dump,
             new_name,
             node,
             recover: false,

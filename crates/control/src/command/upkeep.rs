@@ -84,7 +84,7 @@ pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
     }
     if let Some(reason) = backups::own_dump_obstacle(spec).filter(|_| has(backups::COMMAND)) {
         all.push(format!(
-            "the files of {name} are backed up, and {} is not used: {reason}",
+            "only the files of {name} are backed up, and {} is not used: {reason}",
             backups::COMMAND
         ));
     }

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, chown};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -12,6 +12,7 @@ use api::{BackupSnapshot, NodeBackup, TaskCommand, VolumeToSave};
 use backup::checkpoint::{self, Totals, Writers};
 use backup::{Activity, Repository};
 use control::backups::LABEL;
+use model::spec::Labels;
 use runtime::{Running, Staging, VolumeError, VolumeSettings};
 use tokio::sync::{OwnedMutexGuard, oneshot};
 use tokio::task::spawn_blocking;
@@ -70,6 +71,48 @@ impl Source {
     }
 }
 
+/// The output of a volume's command, beside an empty copy of its directory. It is deleted when this is dropped.
+#[derive(Debug)]
+struct Dump {
+    staging: Staging,
+    bytes: u64,
+}
+
+impl Drop for Dump {
+    fn drop(&mut self) {
+        self.staging.discard();
+    }
+}
+
+/// Refuses a volume without files whose last backup has some.
+async fn check_empty(volume: &VolumeToSave, cluster: &str, repository: &Repository) -> Result<()> {
+    if volume.label.as_deref() == Some("allow-empty") {
+        return Ok(());
+    }
+    // Managers forget a volume that is removed, and the repository does not.
+    let mut earlier = repository.snapshots().await?.into_iter();
+    let last = earlier.rfind(|snapshot| {
+        snapshot.name == volume.name && snapshot.cluster == cluster && !snapshot.is_dump
+    });
+    ensure!(
+        !volume.had_data && last.is_none_or(|snapshot| snapshot.bytes == 0),
+        "volume {} is empty, and its last backup is not: restore that, or label its service {LABEL}=allow-empty",
+        volume.name
+    );
+    Ok(())
+}
+
+/// Creates the directory of a copy with the labels of a volume, and the owner and mode of its `directory`.
+fn create_like(staging: &Staging, directory: &Path, labels: Labels) -> Result<()> {
+    staging.create(&VolumeSettings {
+        labels,
+        ..VolumeSettings::default()
+    })?;
+    let root = fs::metadata(directory)?;
+    chown(staging.data(), Some(root.uid()), Some(root.gid()))?;
+    Ok(fs::set_permissions(staging.data(), root.permissions())?)
+}
+
 impl Containers {
     /// Backs up volumes that this node owns, as of one moment.
     pub async fn back_up(
@@ -92,77 +135,64 @@ impl Containers {
             let (containers, lock) = (self.clone(), lock.clone());
             sources.extend(spawn_blocking(move || containers.source(volume, lock)).await??);
         }
-        // Files that a dump refers to are in a later checkpoint.
-        sources.sort_by_key(|it| it.wanted.dump.is_none());
-        let (begin, mut totals) = (SystemTime::now(), Vec::new());
-        for (source, command) in sources
-            .iter()
-            .filter_map(|it| Some((it, it.wanted.dump.as_ref()?)))
-        {
-            activity.send_replace(format!("dumping {}", source.wanted.name));
-            let limit = Duration::from_millis(request.command_timeout_ms);
-            let dumped = timeout(limit, self.dump(source, command)).await;
-            let dumped = dumped.unwrap_or_else(|_| {
-                Err(anyhow!(
-                    "it has not ended within {limit:?}: see --command-timeout"
-                ))
-            });
-            totals.push(
-                dumped
-                    .inspect_err(|_| source.checkpoint.discard())
-                    .context("the command of netd.backup.command")?,
-            );
+        // Files that a dump refers to are in the later checkpoint.
+        let mut dumps = Vec::new();
+        for source in &sources {
+            if let Some(command) = &source.wanted.dump {
+                activity.send_replace(format!("dumping {}", source.wanted.name));
+                let limit = Duration::from_millis(request.command_timeout_ms);
+                dumps.push((source, self.dump(source, command, limit).await));
+            }
         }
         activity.send_replace("making a checkpoint".to_owned());
-        let (of_files, pause) = self
-            .checkpoint(
-                &sources[totals.len()..],
-                Duration::from_millis(request.max_pause_ms),
-            )
-            .await?;
-        let time = if totals.is_empty() {
-            SystemTime::now() - pause
-        } else {
-            begin
+        let max_pause = Duration::from_millis(request.max_pause_ms);
+        let (totals, pause) = self.checkpoint(&sources, max_pause).await?;
+        let moment = BackupSnapshot {
+            id: String::new(),
+            name: String::new(),
+            cluster: request.cluster.clone(),
+            time: (SystemTime::now() - pause).into(),
+            is_dump: false,
+            files: 0,
+            bytes: 0,
+            pause_ms: pause.as_millis().try_into()?,
+            volumes: sources.len() as u64,
         };
-        totals.extend(of_files);
-        for (
-            Source {
-                wanted, directory, ..
-            },
-            totals,
-        ) in sources.iter().zip(&totals)
+        let describe = |source: &Source, Totals { files, bytes }, is_dump| BackupSnapshot {
+            name: source.wanted.name.clone(),
+            is_dump,
+            files,
+            bytes,
+            ..moment.clone()
+        };
+        for (source, _) in sources
+            .iter()
+            .zip(&totals)
+            .filter(|(_, totals)| totals.bytes == 0)
         {
-            // The dump of nothing may have a header.
-            let (is_dump, directory) = (wanted.dump.is_some(), directory.clone());
-            let has_data = totals.bytes > 0
-                && (!is_dump || spawn_blocking(move || runtime::size_bytes(&directory)).await? > 0);
-            if has_data || wanted.label.as_deref() == Some("allow-empty") {
-                continue;
-            }
-            // Managers forget a volume that is removed, and the repository does not.
-            let mut earlier = repository.snapshots().await?.into_iter();
-            let last = earlier.rfind(|it| it.name == wanted.name && it.cluster == request.cluster);
-            ensure!(
-                !wanted.had_data && last.is_none_or(|it| it.bytes == 0),
-                "volume {} is empty, and its last backup is not: restore that, or label its service {LABEL}=allow-empty",
-                wanted.name
-            );
+            check_empty(&source.wanted, &request.cluster, repository).await?;
         }
         let mut snapshots = Vec::new();
-        for (source, Totals { files, bytes }) in sources.iter().zip(totals) {
-            let snapshot = BackupSnapshot {
-                id: String::new(),
-                name: source.wanted.name.clone(),
-                cluster: request.cluster.clone(),
-                time: time.into(),
-                is_dump: source.wanted.dump.is_some(),
-                files,
-                bytes,
-                pause_ms: pause.as_millis().try_into()?,
-                volumes: sources.len() as u64,
+        for (source, totals) in sources.iter().zip(totals) {
+            snapshots.push(
+                repository
+                    .save(source.checkpoint.path(), describe(source, totals, false))
+                    .await?,
+            );
+        }
+        // The files are stored even if a command has failed.
+        for (source, dump) in dumps {
+            let dump =
+                dump.context("the files are stored, but not the output of netd.backup.command")?;
+            let totals = Totals {
+                files: 1,
+                bytes: dump.bytes,
             };
-            snapshots.push(repository.save(source.checkpoint.path(), snapshot).await?);
+            snapshots.push(
+                repository
+                    .save(dump.staging.path(), describe(source, totals, true))
+                    .await?,
+            );
         }
         Ok(snapshots)
     }
@@ -216,20 +246,15 @@ impl Containers {
         {
             tracing::warn!(
                 volume = wanted.name,
-                "a container writes it too, so its files are backed up in place of a dump"
+                "a container writes it too, so no dump is made"
             );
         }
         let checkpoint = self.0.volumes.checkpoint(&wanted.name);
-        if wanted.dump.is_some() || checkpoint.path().join(DUMP).exists() {
+        // In 0.10.0, a checkpoint had a dump in place of the files.
+        if checkpoint.path().join(DUMP).exists() {
             mounts::remove_tree(checkpoint.path())?;
         }
-        checkpoint.create(&VolumeSettings {
-            labels: settings.labels,
-            ..VolumeSettings::default()
-        })?;
-        let root = fs::metadata(&directory)?;
-        chown(checkpoint.data(), Some(root.uid()), Some(root.gid()))?;
-        fs::set_permissions(checkpoint.data(), root.permissions())?;
+        create_like(&checkpoint, &directory, settings.labels)?;
         Ok(Some(Source {
             wanted,
             directory,
@@ -238,7 +263,24 @@ impl Containers {
         }))
     }
 
-    async fn dump(&self, source: &Source, command: &TaskCommand) -> Result<Totals> {
+    async fn dump(&self, source: &Source, command: &TaskCommand, limit: Duration) -> Result<Dump> {
+        let name = &source.wanted.name;
+        // No volume has such a name.
+        let staging = self.0.volumes.checkpoint(&format!("{name}@dump"));
+        let mut dump = Dump { staging, bytes: 0 };
+        create_like(
+            &dump.staging,
+            &source.directory,
+            self.0.volumes.find(name)?.settings.labels,
+        )?;
+        let written = timeout(limit, self.write_output(command, &dump.staging)).await;
+        dump.bytes = written
+            .map_err(|_| anyhow!("it has not ended within {limit:?}: see --command-timeout"))??;
+        Ok(dump)
+    }
+
+    /// Returns the length of the output.
+    async fn write_output(&self, command: &TaskCommand, staging: &Staging) -> Result<u64> {
         let (mut child, _lifeline) = self
             .lookup(&command.task)?
             .process()?
@@ -248,10 +290,7 @@ impl Containers {
             .take()
             .zip(child.stderr.take())
             .context("no pipes")?;
-        let (mut output, checkpoint) = (
-            File::from(output.into_owned_fd()?),
-            source.checkpoint.clone(),
-        );
+        let (mut output, checkpoint) = (File::from(output.into_owned_fd()?), staging.clone());
         let mut file = File::create(checkpoint.path().join(DUMP))?;
         let writing = spawn_blocking(move || {
             while io::copy(&mut io::Read::take(&mut output, 1 << 20), &mut file)? > 0 {
@@ -263,7 +302,7 @@ impl Containers {
         let (bytes, status) = (bytes??, status?);
         ensure!(status.success(), "{status}: {errors}");
         ensure!(bytes > 0, "it has written nothing to its standard output");
-        Ok(Totals { files: 1, bytes })
+        Ok(bytes)
     }
 
     /// Brings checkpoints to one moment; returns their sizes and the pause.
@@ -284,9 +323,7 @@ impl Containers {
                 self.check_source(&source.wanted.name).await?;
             }
             let Ok(result) = timeout(limit, self.while_paused(sources)).await else {
-                bail!(
-                    "the checkpoint needs a longer pause than {limit:?}: see --max-pause, or the label netd.backup.command"
-                );
+                bail!("the checkpoint needs a longer pause than {limit:?}: see --max-pause");
             };
             if let Some(done) = result? {
                 return Ok(done);

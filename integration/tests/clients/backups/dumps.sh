@@ -11,41 +11,42 @@ for case in 'echo half; exit 3=status: 3' 'false | gzip=status: 1' 'true=written
     refuses "${case#*=}" netctl backup now dumped
 done
 eventually refuses '' inside dumped pidof sleep
-# Beside another writer the files count, so the command that hangs is not run.
+# Beside another writer no dump is made, so the command that hangs is not run.
 on n3 create --name beside -v dumped:/data web:1 true &>/dev/null
 netctl backup now dumped >&2
 on n3 rm beside >/dev/null
 update dumped --label-add 'netd.backup.command=echo small' --label-add netd.backup.load=true
 netctl backup now dumped >&2
-refuses 'without reading' netctl backup restore dumped
+refuses 'without reading' netctl backup restore dumped --dump
 update dumped --label-add netd.backup.load=cat
-netctl backup restore dumped >&2
+netctl backup restore dumped --dump >&2
 update dumped --label-add 'netd.backup.command=seq 100000'
-refuses 'is empty' netctl backup now dumped
 inside dumped sh -c 'echo row >/data/row'
 netctl backup now dumped >&2
+prints row restic dump --quiet --host dumped latest /_data/row
+prints 100000 count restic dump --quiet --host dumped/dump latest /dump
 update dumped --label-add netd.backup.load=false --constraint-rm node.hostname==n3
-refuses 'is incomplete' netctl backup restore dumped
+refuses 'is incomplete' netctl backup restore dumped --dump
 refuses 'dumped*incomplete' netctl backup status
 refuses 'has not loaded its dump' netctl volume move dumped n1
 refuses 'is empty' update dumped --label-add netd.backup.load=
 # A load waits for its task, also across a restart of the leader.
 update dumped --label-add 'netd.backup.load=cat >/data/loaded' --entrypoint missing --restart-delay 1s
 runs dumped 0
-waiting_restore late 'waiting for the task' dumped
+waiting_restore late 'waiting for the task' dumped --dump
 daemon kill n1
 daemon start n1
 eventually netctl node ls
 update dumped --entrypoint 'sleep 1d' --args 1
 eventually netctl backup status
 prints 100000 count inside dumped cat /data/loaded
-netctl backup restore dumped >&2
+netctl backup restore dumped --dump >&2
 prints "$(seq 100000 | md5sum)" inside dumped sh -c 'md5sum </data/loaded'
 
 # No dump stands for a volume of several services, and those of an idle job are backed up together.
 netctl service create --name pair --label netd.writers=many --schedule manual --image web:1 --mount src=dumped,dst=/a --mount src=second,dst=/b touch /b/file >&2
 netctl service run pair >&2
-refuses 'several services mount it' netctl backup restore dumped
+refuses 'several services mount it' netctl backup restore dumped --dump
 prints '*dumped: *' netctl backup now second
 prints 100000 count restic dump --quiet --host dumped latest /_data/loaded
 

@@ -227,7 +227,7 @@ async fn expire(session: &BackupSession) -> Result<(), Refusal> {
     Ok(result?)
 }
 
-/// Without a task that could run its command, a volume's files are backed up.
+/// Without a task that could run its command, only a volume's files are backed up.
 fn to_save(state: &State, volume: &Arc<Volume>) -> VolumeToSave {
     let label = backups::label(state, volume, backups::LABEL).map(|(it, _)| it);
     let dump = backups::label(state, volume, backups::COMMAND)

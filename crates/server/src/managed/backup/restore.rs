@@ -11,7 +11,7 @@ use api::{
     BackupEvent, BackupOutcome, BackupSnapshot, BackupStep, ClusterRestore, Feed, VolumeRestore,
 };
 use backup::Activity;
-use backup::snapshots::{NoChoice, newest};
+use backup::snapshots::{NoChoice, keep_kind, newest};
 use control::backups::{self, RestoreSource, Subject};
 use control::{LoadState, NodeVolumes, State, Volume, command};
 use membership::Membership;
@@ -178,6 +178,11 @@ async fn pick(
     let ancestors = session.backups.ancestors.iter().map(ToString::to_string);
     let clusters = Vec::from_iter([session.cluster.clone()].into_iter().chain(ancestors));
     all.retain(|it| !request.recover || clusters.contains(&it.cluster));
+    if request.snapshot.is_none() {
+        keep_kind(&mut all, |name| {
+            request.dump && required.iter().any(|own| own == name)
+        });
+    }
     let pick = |name: &String| {
         let volume = state.named::<Volume>(name);
         if name == BackupSnapshot::STATE {
@@ -194,7 +199,7 @@ async fn pick(
         // The record knows the last one whatever the clocks have done.
         let last = volume
             .and_then(|it| it.backup.last.as_ref())
-            .filter(|_| request.at.is_none());
+            .filter(|_| request.at.is_none() && !request.dump);
         if let Some(it) = last.filter(|last| {
             request.snapshot.is_none()
                 && !request.recover
@@ -275,7 +280,7 @@ fn check_loadable(state: &State, name: &str) -> Result<(), Refusal> {
         .and_then(|it| backups::dump_obstacle(state, it))
     {
         return Err(Refusal::Unusable(format!(
-            "that backup of {name} is a dump, and by now {reason}: undo that, or fetch it as a file with `netctl backup restore {name} --as NAME`"
+            "that backup of {name} is a dump, and by now {reason}: undo that, or fetch it as a file with `netctl backup restore {name} --dump --as NAME`"
         )));
     }
     let has_tasks = |service: &String| {
@@ -292,7 +297,7 @@ fn check_loadable(state: &State, name: &str) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(Refusal::Unusable(format!(
-        "that backup of {name} is a dump, which a task has to load: its service needs a replica and the label {}; `netctl backup restore {name} --as NAME` fetches it as a file, and `netctl volume recover {name} NODE --empty` gives a lost volume up",
+        "that backup of {name} is a dump, which a task has to load: its service needs a replica and the label {}; `netctl backup restore {name} --dump --as NAME` fetches it as a file, and `netctl volume recover {name} NODE --empty` gives a lost volume up",
         backups::LOAD
     )))
 }
