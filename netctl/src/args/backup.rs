@@ -123,7 +123,7 @@ pub(crate) struct Restore {
     /// Use the newest backup up to this time: 2026-12-22T08:00:00+01:00, UTC without an offset, or 2h for two hours ago
     #[arg(long, value_name = "TIME", value_parser = since)]
     at: Option<Timestamp>,
-    /// Use the backup with this ID from `netctl backup ls`
+    /// Use the backup with this ID from `netctl backup ls`, which may be of another volume
     #[arg(long, value_name = "ID", conflicts_with = "at")]
     snapshot: Option<String>,
     /// Have the task load the output of netd.backup.command into an empty volume, in place of the files

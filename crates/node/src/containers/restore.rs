@@ -131,6 +131,12 @@ impl Containers {
             if snapshot.is_dump {
                 fs::rename(dump, staging.data().join(Volumes::DUMP))?;
             }
+        } else if let Ok(present) = self.0.volumes.find(name) {
+            // The backup may have the labels of another volume.
+            staging.create(&VolumeSettings {
+                labels: present.settings.labels,
+                ..VolumeSettings::default()
+            })?;
         }
         self.blocking(move |_| staging.sync()).await?;
         Ok(replacement)

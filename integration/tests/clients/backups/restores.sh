@@ -39,6 +39,8 @@ prints three cat n2/volumes/data.old-*/_data/row
 netctl backup restore data --as copy >&2
 prints two cat n1/volumes/copy/_data/row
 refuses 'takes a new name' netctl backup restore wal --as copy
+netctl backup restore copy --node n1 --snapshot "$(netctl backup ls -q wal | head -n 1)" >&2
+prints one cat n1/volumes/copy/_data/row
 
 # A restore waits for a job, keeps others out, and changes nothing if its client ends before the files are replaced.
 netctl service create --name job --schedule manual --image web:1 --mount src=data,dst=/data,readonly --mount type=bind,src="$PWD",dst=/lab \

@@ -215,7 +215,7 @@ async fn pick(
                 .find(|it| it.id == last.snapshot && it.cluster == session.cluster)
         });
         let snapshot = match (&request.snapshot, last) {
-            (Some(id), _) => with_id(&all, name, id),
+            (Some(id), _) => of_any_volume(&all, id).ok_or_else(|| NoChoice::None(name.clone())),
             (None, Some(last)) => Ok(last),
             (None, None) => newest(&all, (name, &request.volumes), &clusters, request.at),
         };
@@ -232,9 +232,14 @@ async fn pick(
         if snapshot.is_dump && request.new_name.is_none() {
             check_loadable(state, name)?;
         }
+        // From here on, the backup of another volume counts as one of the named volume.
+        let snapshot = BackupSnapshot {
+            name: name.clone(),
+            ..snapshot.clone()
+        };
         Ok((
             request.new_name.clone().unwrap_or_else(|| name.clone()),
-            snapshot.clone(),
+            snapshot,
         ))
     };
     request
@@ -262,6 +267,11 @@ fn check_choice(
         ))),
         None => Ok(()),
     }
+}
+
+fn of_any_volume<'a>(all: &'a [BackupSnapshot], id: &str) -> Option<&'a BackupSnapshot> {
+    all.iter()
+        .find(|snapshot| snapshot.name != BackupSnapshot::STATE && id.starts_with(&snapshot.id))
 }
 
 fn with_id<'a>(
