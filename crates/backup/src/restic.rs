@@ -30,6 +30,13 @@ const ERROR_LINES: usize = 6;
 /// In the output of `backup --json` for a file that cannot be read. restic would go on, and save a partial snapshot.
 pub(crate) const UNREADABLE: &str = r#""message_type":"error""#;
 
+/// Errors that end a run. restic would try a full disk again for many minutes, and since 0.18 also a missing bucket.
+const FINAL: [&str; 3] = [
+    UNREADABLE,
+    "no space left on device",
+    "bucket does not exist",
+];
+
 /// The output of a run so far.
 pub(crate) enum Output<'a> {
     Line(&'a str),
@@ -101,10 +108,9 @@ pub(crate) async fn run(
                 output: text(tail),
             });
         }
-        // It would try a full disk again for many minutes.
         if tail
             .back()
-            .is_some_and(|it| it.contains(UNREADABLE) || it.contains("no space left on device"))
+            .is_some_and(|line| FINAL.iter().any(|text| line.contains(text)))
         {
             return Err(RepositoryError::Restic {
                 command,
