@@ -45,6 +45,12 @@ refuses 'only a backup leads back' upgrade netd_0.9.0_all.deb
 eventually refuses 'has stopped at n3' upgrade --timeout 1s v3/*
 prints '*All nodes run*-1.' upgrade v1/*
 installs 'n3 n3'
+stop n3
+eventually prints '*down*' netctl node ls
+prints 'n2 would go*n1 would go*' upgrade --dry-run --ignore n3 v2/*
+prints '*Repeat the command for n3*' upgrade --ignore n3 v1/*
+daemon start n3
+eventually prints 'ready ready ready' sorted netctl node ls --format '{{.State}}'
 netctl node promote n3 >/dev/null
 eventually prints 'leader reachable reachable' sorted netctl node ls --format '{{.ManagerStatus}}'
 netctl cluster update --autolock >/dev/null

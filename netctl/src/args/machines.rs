@@ -46,7 +46,7 @@ pub(crate) struct Health {
     /// Time for each node to become healthy
     #[arg(long, value_name = "TIME", value_parser = millis, default_value = "2m")]
     pub(crate) timeout: u64,
-    /// Go on although this check of `netctl doctor` fails, or in an upgrade this service lacks tasks; may be repeated
+    /// Go on although this check of `netctl doctor` fails, or in an upgrade this service lacks tasks or this node is down; may be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) ignore: Vec<String>,
 }

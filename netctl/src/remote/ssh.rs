@@ -146,6 +146,12 @@ impl Machine {
         match output.status.code() {
             Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
             Some(FAILED) | None => Err(io::Error::other(format!("{}\n{errors}", self.advice()))),
+            // An image of a cloud names the right user on standard output.
+            Some(code) if errors.is_empty() => {
+                let text = String::from_utf8_lossy(&output.stdout);
+                let last = text.trim().lines().next_back().unwrap_or("no output");
+                Err(io::Error::other(format!("exit status {code}: {last}")))
+            }
             Some(_) => Err(io::Error::other(errors)),
         }
     }

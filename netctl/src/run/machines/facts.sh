@@ -8,5 +8,7 @@ echo "architecture=$(dpkg --print-architecture)"
 dpkg-query --show --showformat '${db:Status-Status}=${Version}\n' netd
 if test -d /run/systemd/system; then echo init=systemd; fi
 if test -S "$1"; then echo "socket=$1"; fi
-if test -e /var/lib/netd/cluster/node.json; then echo state=/var/lib/netd; fi
+for file in /var/lib/netd/cluster/node.json /var/lib/netd/*/cluster/node.json; do
+    if test -e "$file"; then echo "state=${file%/cluster/node.json}"; fi
+done
 if ss -Hlunp sport = :7946 | grep -q dockerd; then echo swarm=yes; fi

@@ -29,9 +29,16 @@ pub(in crate::run) async fn upgrade(
     args: &Upgrade,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let (packages, nodes) = (Package::open_all(&args.packages)?, client.nodes().await?);
+    let (packages, mut nodes) = (Package::open_all(&args.packages)?, client.nodes().await?);
     let target = packages.first().expect("the argument is required");
     check_release(&nodes, target.release())?;
+    nodes.retain(|node| !is_skipped(node, &args.health));
+    for node in nodes.iter().filter(|node| node.state == "down") {
+        warn(&[format!(
+            "node {0} is down: if its machine is off, use --ignore {0}",
+            node.name
+        )]);
+    }
     let steps = all(
         nodes.into_iter().map(|it| Step::new(it, args, &packages)),
         "no node was changed",
@@ -100,18 +107,39 @@ pub(in crate::run) async fn upgrade(
         return Ok(());
     }
     check_health(client, &key, done.iter().collect(), &args.health).await?;
-    match client
-        .nodes()
-        .await?
+    say(
+        &[outcome(&client.nodes().await?, target, &args.health)?],
+        out,
+    )
+}
+
+/// The last line of an upgrade. Fails if a node has another release, and was not left out.
+fn outcome(nodes: &[Node], target: &Package, health: &Health) -> Result<String, Failure> {
+    let (skipped, others): (Vec<_>, Vec<_>) =
+        nodes.iter().partition(|node| is_skipped(node, health));
+    if let Some(node) = others
         .iter()
-        .find(|it| it.engine_version != target.release())
+        .find(|node| node.engine_version != target.release())
     {
-        Some(it) => Err(Failure::Over(format!(
+        return Err(Failure::Over(format!(
             "{} runs {}: repeat the command",
-            it.name, it.engine_version
-        ))),
-        None => say(&[format!("All nodes run {}.", target.version)], out),
+            node.name, node.engine_version
+        )));
     }
+    let names = Vec::from_iter(skipped.iter().map(|node| node.name.as_str())).join(", ");
+    Ok(if names.is_empty() {
+        format!("All nodes run {}.", target.version)
+    } else {
+        format!(
+            "The other nodes run {}. Repeat the command for {names} later.",
+            target.version
+        )
+    })
+}
+
+/// Whether `--ignore` leaves a node out. A name may also be that of a service or a check, so only a node that is down counts.
+fn is_skipped(node: &Node, health: &Health) -> bool {
+    node.state == "down" && health.ignore.contains(&node.name)
 }
 
 /// Refuses a release that cannot join these nodes: one before theirs, or one that skips a release.
@@ -164,7 +192,11 @@ async fn check_health(
         step.server.wait(health.timeout, check).await?;
     }
     let check = async || {
-        client.nodes().await?.iter().try_for_each(check_ready)?;
+        let nodes = client.nodes().await?;
+        nodes
+            .iter()
+            .filter(|node| !is_skipped(node, health))
+            .try_for_each(check_ready)?;
         let lacks_tasks = |it: &Service| {
             !is_job(it) && it.running < it.desired && !health.ignore.contains(&it.name)
         };
