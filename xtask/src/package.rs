@@ -170,11 +170,13 @@ fn document(programs: &Path, root: &Path) -> Result<()> {
 
 /// Adds what dpkg has to know.
 fn describe(workspace: &Workspace, root: &Path, architecture: &str) -> Result<()> {
-    // Not docker.io for the client: it has dockerd, which would take Docker's socket.
+    // Not docker.io for the client: it has dockerd, which would take Docker's socket. nfs-common opens port 111 on all
+    // addresses. The runc of Docker's packages goes with them, so crun is there from the start.
     let control = format!(
         "Package: netd\nVersion: {VERSION}\nArchitecture: {architecture}\nMaintainer: netd\nSection: net\n\
          Priority: optional\nDepends: libc6 (>= {GLIBC}), ca-certificates, nftables, passwd, rsync, tar, crun | runc\n\
-         Recommends: buildah (>= 1.28), catatonit, docker-cli | docker-ce-cli, nfs-common, procps, restic (>= 0.14)\n\
+         Recommends: buildah (>= 1.28), catatonit, crun, docker-cli | docker-ce-cli, procps, restic (>= 0.14)\n\
+         Suggests: nfs-common\n\
          Description: Docker-Swarm-compatible clusters with a network in the kernel\n \
          Managers place tasks and replace lost ones; eBPF programs carry overlay networks,\n \
          virtual IPs and published ports.\n",
