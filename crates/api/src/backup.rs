@@ -1,5 +1,7 @@
 //! Backups of volumes and of the managers' state.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
@@ -9,10 +11,13 @@ use crate::cluster::{Contents, NodePlace};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct BackupSpec {
-    /// Location of the restic repository.
+    /// The location below which the restic repositories are.
     pub repository: Option<String>,
-    /// Name of the secret with its password.
+    /// Name of the secret with their password.
     pub password_secret: Option<String>,
+    /// In a request: gives all repositories that password in place of the present one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub change_password: bool,
     /// Name of the secret with the keys of its server; empty for none.
     pub credentials_secret: Option<String>,
     /// A cron expression, or `manual`.
@@ -41,7 +46,7 @@ pub struct BackupStatus {
     pub spec: Option<BackupSpec>,
     /// The next scheduled time.
     pub next: Option<Timestamp>,
-    /// Each owned volume, and the work for the whole cluster.
+    /// Each volume and tied directory, and the work for the whole cluster.
     pub items: Vec<BackupItem>,
     /// The data that no backup covers.
     pub warnings: Vec<String>,
@@ -51,11 +56,17 @@ pub struct BackupStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct BackupItem {
-    /// A volume, `(state)`, `(retention)` or `(check)`.
+    /// A volume with an owner, `VOLUME@NODE`, `/PATH@NODE`, `(state)`, `(nodes)`, `(retention)` or `(check)`.
     pub name: String,
-    /// The owner of a volume.
+    /// The node with the files.
     pub node: String,
-    /// `none`, `ok`, `pending`, `running`, `failed`, `overdue`, `lost`, `incomplete`, `disabled` or `excluded`.
+    /// The path of its repository below the location.
+    #[serde(default)]
+    pub repository: String,
+    /// The cron expression of its label `netd.backup.schedule`; empty if it follows the cluster's schedule.
+    #[serde(default)]
+    pub schedule: String,
+    /// `none`, `ok`, `empty`, `pending`, `running`, `failed`, `overdue`, `lost`, `incomplete`, `disabled` or `excluded`.
     pub state: String,
     /// The error, else the present activity.
     pub message: String,
@@ -82,7 +93,7 @@ pub struct BackupSnapshot {
     /// The start of restic's identifier.
     #[serde(rename = "ID")]
     pub id: String,
-    /// A volume, or [`Self::STATE`].
+    /// The name of a [`BackupItem`], or [`Self::IMAGES`].
     pub name: String,
     /// ID of the cluster that has made it.
     pub cluster: String,
@@ -98,11 +109,16 @@ pub struct BackupSnapshot {
     pub pause_ms: u64,
     /// The number of volumes that were backed up at this moment, since a task writes them all.
     pub volumes: u64,
+    /// The path of its repository below the location; empty for a backup of format 9.
+    #[serde(default)]
+    pub repository: String,
 }
 
 impl BackupSnapshot {
     /// The name of the managers' state, which no volume can have.
     pub const STATE: &str = "(state)";
+    /// The name of the images that no registry has.
+    pub const IMAGES: &str = "(images)";
 }
 
 /// The answer to a [`ClusterRestore`].
@@ -136,14 +152,60 @@ pub struct BackupOutcome {
     pub snapshots: Vec<BackupSnapshot>,
     /// For the operator.
     pub warnings: Vec<String>,
+    /// The answer to [`BackupStep::Survey`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub survey: Option<NodeSurvey>,
+}
+
+/// The data on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeSurvey {
+    /// Its local volumes.
+    pub volumes: Vec<FoundVolume>,
+    /// The paths of the request and of its tasks' writable binds, each with whether it has files.
+    pub paths: BTreeMap<String, bool>,
+    /// The writable binds and network volumes of each standalone container.
+    pub uncovered: BTreeMap<String, Vec<String>>,
+    /// The names of its standalone containers' images that no registry has, by their digests.
+    pub images: BTreeMap<String, String>,
+}
+
+/// A volume of a [`NodeSurvey`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct FoundVolume {
+    /// Its name.
+    pub name: String,
+    /// The services whose tasks write it there.
+    pub services: Vec<String>,
+    /// The standalone containers that write it.
+    pub containers: Vec<String>,
+    /// Its labels about backups, and those that all these containers have.
+    pub labels: BTreeMap<String, String>,
+    /// Whether netd has made its name up.
+    pub is_unnamed: bool,
+    /// Whether it mounts a device or a directory of the node.
+    pub is_on_device: bool,
+    /// Whether anything has written to it.
+    pub is_written: bool,
 }
 
 /// A request to restore volumes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct VolumeRestore {
-    /// Their names. Tasks get the files of all at once.
+    /// Their names. All that a task writes beside them is restored, too.
     pub volumes: Vec<String>,
+    /// Restores only the named ones.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub only: bool,
+    /// Takes a backup of the volume or directory with this name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// In place of names: recovers all that the node with this name has had.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_node: Option<String>,
     /// Takes the newest backup up to this time.
     pub at: Option<Timestamp>,
     /// Takes the backup with this ID.
@@ -161,7 +223,7 @@ pub struct VolumeRestore {
     pub dry_run: bool,
 }
 
-/// All that opens a repository.
+/// All that opens the repositories of a location.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct RepositoryAccess {
@@ -171,6 +233,17 @@ pub struct RepositoryAccess {
     pub password: Contents,
     /// Lines of `NAME=VALUE`, or for SFTP a private key and known hosts; may be empty.
     pub credentials: Contents,
+}
+
+/// A node's key to one repository.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct NodeKey {
+    /// Its password.
+    pub password: Contents,
+    /// The start of restic's identifier of it.
+    #[serde(rename = "ID")]
+    pub id: String,
 }
 
 /// A request to create a cluster from a repository.
@@ -191,8 +264,11 @@ pub struct ClusterRestore {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeBackup {
-    /// The repository.
+    /// The location. A worker gets its password only in format 9.
     pub repository: RepositoryAccess,
+    /// The keys for the work, by the paths of their repositories.
+    #[serde(default)]
+    pub keys: BTreeMap<String, NodeKey>,
     /// ID of the cluster.
     pub cluster: String,
     /// See [`BackupSpec`].
@@ -208,20 +284,31 @@ pub struct NodeBackup {
 pub enum BackupStep {
     /// Backs up volumes at one moment. The outcome lacks those that their own label leaves out.
     Save(Vec<VolumeToSave>),
-    /// Fetches snapshots for the volumes with these names. The node keeps them, and refuses other restores, until the feed is closed.
+    /// Fetches snapshots for the volumes with these names, or the directories with these paths. The node keeps them, and refuses other restores, until the feed is closed.
     Fetch(Vec<(String, BackupSnapshot)>),
     /// Gives the volumes the files of that fetch.
     Install(Vec<(String, BackupSnapshot)>),
     /// Has a task read the dump that was fetched for the volume with this name.
     Load(String, TaskCommand),
+    /// Lists the node's data, and looks at these paths.
+    Survey(Vec<String>),
 }
 
 /// A volume of [`BackupStep::Save`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct VolumeToSave {
-    /// Its name.
+    /// The name of its backups.
     pub name: String,
+    /// The name of the volume on its node, or the path of a directory; `null` for a volume with an owner.
+    #[serde(default)]
+    pub source: Option<String>,
+    /// The path of its repository.
+    #[serde(default)]
+    pub repository: String,
+    /// Whether it is a directory that no task has written yet, which need not exist.
+    #[serde(default)]
+    pub may_be_missing: bool,
     /// The value of `netd.backup` in its services. Only `true` overrides a `false` of the volume.
     pub label: Option<String>,
     /// Whether its last backup was not empty.

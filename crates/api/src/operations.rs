@@ -368,9 +368,9 @@ macro_rules! operations {
         /// Ends them. The repository stays as it is.
         fn disable_backups() -> json BackupStatus = POST "/backups/disable" Usual;
         /// Requests backups of these volumes, or of everything. Each has ended when `Answered` reaches this answer's `Requested`.
-        fn start_backups(json names: &'a VolumeNames) -> json Vec<BackupItem> = POST "/backups/start" Usual;
-        /// The backups in the repository, the oldest first.
-        fn list_backups() -> json Vec<BackupSnapshot> = GET "/backups/snapshots" Long;
+        fn start_backups(json names: &'a VolumeNames) -> json Vec<BackupItem> = POST "/backups/start" Slow;
+        /// The backups, the oldest first: all, or those with this name.
+        fn list_backups(option name: Option<String>) -> json Vec<BackupSnapshot> = GET "/backups/snapshots" Long;
         /// Reads and verifies the repository; with `quick` only its structure.
         fn check_backups(option quick: bool) -> lines Feed<BackupEvent> = POST "/backups/check" Long;
         /// Restores volumes. Dropping the feed cancels that until the files are fetched.

@@ -14,6 +14,7 @@ const VARIABLES: [&str; 3] = ["HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE"];
 
 #[derive(Default)]
 pub(crate) struct Access {
+    pub(crate) location: String,
     pub(crate) arguments: Vec<String>,
     pub(crate) variables: Vec<(String, String)>,
     /// Files in memory that the arguments name.
@@ -32,6 +33,7 @@ impl Access {
             return Err(RepositoryError::NoPassword);
         }
         let (mut access, location) = (Self::default(), &stated.location);
+        access.location.clone_from(location);
         let password = access.file(&stated.password.0)?;
         access.arguments = vec![
             format!("--repo={location}"),
@@ -68,7 +70,7 @@ impl Access {
         Ok(())
     }
 
-    fn file(&mut self, data: &[u8]) -> io::Result<String> {
+    pub(crate) fn file(&mut self, data: &[u8]) -> io::Result<String> {
         let mut file = File::from(memfd_create("secret", MemfdFlags::CLOEXEC)?);
         fchmod(&file, Mode::RUSR)?;
         file.write_all(data)?;

@@ -8,6 +8,7 @@ mod stamp;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd as _;
@@ -60,7 +61,7 @@ impl Totals {
 /// Asked before each file and each block that takes work; its error ends the pass.
 pub type Guard<'a> = &'a (dyn Fn() -> io::Result<()> + Sync);
 
-/// Runs one pass. Sockets are left out.
+/// Runs one pass. Sockets are left out. If the source is a single file, so is the copy.
 ///
 /// # Errors
 /// When a file cannot be read or written, or the guard objects. A later pass completes the copy.
@@ -77,7 +78,13 @@ pub fn refresh(
         links: BTreeMap::new(),
         totals: Totals::default(),
     };
-    walk.directory(&File::open(volume)?, copy, 0)?;
+    let source = fs::canonicalize(volume)?;
+    match source.parent().zip(source.file_name()) {
+        Some((parent, name)) if !source.is_dir() => {
+            walk.entry(&File::open(parent)?, name, copy, 0)?
+        }
+        Some(_) | None => walk.directory(&File::open(&source)?, copy, 0)?,
+    }
     Ok(walk.totals)
 }
 
@@ -105,7 +112,14 @@ impl Walk<'_> {
             }
         }
         for entry in fs::read_dir(path_of(source))? {
-            match entry.and_then(|it| self.entry(source, &it, &copy.join(it.file_name()), depth)) {
+            match entry.and_then(|entry| {
+                self.entry(
+                    source,
+                    &entry.file_name(),
+                    &copy.join(entry.file_name()),
+                    depth,
+                )
+            }) {
                 Err(error)
                     if error.kind() == ErrorKind::NotFound && self.writers == Writers::Running => {}
                 copied => copied?,
@@ -115,20 +129,9 @@ impl Walk<'_> {
         copy_attributes(source, &metadata, copy, None)
     }
 
-    fn entry(
-        &mut self,
-        parent: &File,
-        entry: &fs::DirEntry,
-        copy: &Path,
-        depth: usize,
-    ) -> io::Result<()> {
+    fn entry(&mut self, parent: &File, name: &OsStr, copy: &Path, depth: usize) -> io::Result<()> {
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let source = File::from(rustix::fs::openat(
-            parent,
-            entry.file_name(),
-            flags,
-            Mode::empty(),
-        )?);
+        let source = File::from(rustix::fs::openat(parent, name, flags, Mode::empty())?);
         let (metadata, old) = (source.metadata()?, fs::symlink_metadata(copy).ok());
         if metadata.file_type().is_socket() {
             return remove(copy);

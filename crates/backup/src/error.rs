@@ -21,12 +21,12 @@ pub enum RepositoryError {
     SshKey,
     #[error("restic is not installed: each node needs it, as by `apt install restic`")]
     NotInstalled,
-    #[error("the password does not open the repository")]
-    WrongPassword,
+    #[error("the password does not open the repository {0}")]
+    WrongPassword(String),
     #[error(
-        "this node has no repository in {0}: a directory has to be shared, and mounted on all nodes. If the repository is lost, name a new one"
+        "{0} has no repository: check that location, and that all nodes have mounted a directory. If the backups are lost, name a new location"
     )]
-    NoDirectory(String),
+    Missing(String),
     #[error(
         "a snapshot cannot be read: {0}; to do without it, move its file out of snapshots/ in the repository"
     )]

@@ -10,6 +10,8 @@
 mod access;
 pub mod checkpoint;
 mod error;
+mod keys;
+pub mod layout;
 mod repository;
 mod restic;
 pub mod snapshots;

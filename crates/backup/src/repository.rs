@@ -1,15 +1,16 @@
 //! The operations on a repository. Those that read take no lock, so they work on one that is locked, full or read-only.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
-use api::{BackupSnapshot, RepositoryAccess};
+use api::{BackupSnapshot, NodeKey, RepositoryAccess};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 use crate::Activity;
 use crate::access::Access;
 use crate::error::RepositoryError;
+use crate::layout::location_of;
 use crate::restic::{self, Output};
 use crate::snapshots::{self, ID_LENGTH, Listed};
 
@@ -21,29 +22,42 @@ const STATE_FILE: &str = "cluster.json";
 
 #[derive(Debug)]
 pub struct Repository {
-    access: Access,
-    /// Its path, if it is no server.
-    directory: Option<PathBuf>,
+    pub(crate) access: Access,
+    /// Its path below the stated location.
+    path: String,
     activity: Activity,
 }
 
 impl Repository {
+    /// The repository at a `path` of the [layout](crate::layout). A node's `key` takes the place of the stated password.
+    ///
     /// # Errors
     /// When location or credentials are malformed.
     pub fn new(
         stated: &RepositoryAccess,
+        (path, key): (&str, Option<&NodeKey>),
         state_dir: &Path,
         activity: Activity,
     ) -> Result<Self, RepositoryError> {
-        let mut access = Access::new(stated)?;
+        if stated.location.is_empty() {
+            return Err(RepositoryError::Location);
+        }
+        let mut access = Access::new(&RepositoryAccess {
+            location: location_of(&stated.location, path),
+            password: key.map_or(&stated.password, |key| &key.password).clone(),
+            credentials: stated.credentials.clone(),
+        })?;
+        let id = key.map(|key| &key.id).filter(|id| !id.is_empty());
+        access
+            .arguments
+            .extend(id.map(|id| format!("--key-hint={id}")));
         access.arguments.push(format!(
             "--cache-dir={}",
             std::path::absolute(state_dir.join(CACHE))?.display()
         ));
-        let directory = Some(PathBuf::from(&stated.location)).filter(|it| it.is_absolute());
         Ok(Self {
             access,
-            directory,
+            path: path.to_owned(),
             activity,
         })
     }
@@ -55,12 +69,17 @@ impl Repository {
     pub async fn open_or_create(&self) -> Result<String, RepositoryError> {
         match self.id().await {
             // restic refuses to create one where it finds another.
-            Err(RepositoryError::NoDirectory(_) | RepositoryError::Restic { .. }) => {
-                restic::run(&self.access, Path::new("/"), &["init"], |_| {}).await?;
+            Err(RepositoryError::Missing(_) | RepositoryError::Restic { .. }) => {
+                self.create().await?;
                 self.id().await
             }
             opened => opened,
         }
+    }
+
+    /// Fails where there is a repository already.
+    pub async fn create(&self) -> Result<(), RepositoryError> {
+        restic::run(&self.access, Path::new("/"), &["init"], |_| {}).await
     }
 
     /// restic's identifier of it.
@@ -89,7 +108,12 @@ impl Repository {
             listed => listed,
         };
         let listed: Option<Vec<Listed>> = serde_json::from_str(&text?)?;
-        let mut all = Vec::from_iter(listed.iter().flatten().filter_map(Listed::read));
+        let mut all = Vec::from_iter(
+            listed
+                .iter()
+                .flatten()
+                .filter_map(|listed| listed.read(&self.path)),
+        );
         all.sort_by_key(|it| it.time);
         Ok(all)
     }
@@ -107,6 +131,54 @@ impl Repository {
             }
             stored => stored,
         }
+    }
+
+    /// Stores a directory whose files are named by their content.
+    pub async fn save_blobs(
+        &self,
+        directory: &Path,
+        snapshot: BackupSnapshot,
+    ) -> Result<BackupSnapshot, RepositoryError> {
+        // A new hard link changes that time.
+        self.store(directory, &["--ignore-ctime", "."], snapshot)
+            .await
+    }
+
+    /// Copies a backup from another repository below the same location, which the operator's password opens. Returns the copy.
+    pub async fn copy(
+        mut self,
+        from: &RepositoryAccess,
+        snapshot: &BackupSnapshot,
+    ) -> Result<BackupSnapshot, RepositoryError> {
+        let source = format!(
+            "--from-repo={}",
+            location_of(&from.location, &snapshot.repository)
+        );
+        let password = format!(
+            "--from-password-file={}",
+            self.access.file(&from.password.0)?
+        );
+        let activity = format!(
+            "copying backup {} into the repository of its volume",
+            snapshot.id
+        );
+        self.run(
+            Path::new("/"),
+            &["copy", &source, &password, &snapshot.id],
+            self.counting(&activity),
+        )
+        .await?;
+        let is_same = |copy: &BackupSnapshot| {
+            (&copy.name, &copy.cluster, copy.time, copy.is_dump)
+                == (
+                    &snapshot.name,
+                    &snapshot.cluster,
+                    snapshot.time,
+                    snapshot.is_dump,
+                )
+        };
+        let copy = self.snapshots().await?.into_iter().find(is_same);
+        copy.ok_or_else(|| RepositoryError::Incomplete(snapshot.id.clone()))
     }
 
     /// Stores the managers' state, which touches no disk unencrypted.
@@ -144,6 +216,7 @@ impl Repository {
             bytes_done: u64,
             snapshot_id: String,
         }
+        snapshot.repository.clone_from(&self.path);
         let [host, tags] = snapshots::options(&snapshot);
         let show = |output: Output<'_>| {
             let Output::Line(line) = output else { return };
@@ -285,7 +358,7 @@ impl Repository {
         }
     }
 
-    async fn text(&self, arguments: &[&str]) -> Result<String, RepositoryError> {
+    pub(crate) async fn text(&self, arguments: &[&str]) -> Result<String, RepositoryError> {
         let mut text = String::new();
         let collect = |output: Output<'_>| {
             if let Output::Line(line) = output {
@@ -304,23 +377,15 @@ impl Repository {
     ) -> Result<(), RepositoryError> {
         let start = Instant::now();
         loop {
-            match (
-                restic::run(&self.access, directory, arguments, &mut show).await,
-                &self.directory,
-            ) {
-                (Err(RepositoryError::Locked(_)), _) if start.elapsed() < LOCK_TIMEOUT => {
+            match restic::run(&self.access, directory, arguments, &mut show).await {
+                Err(RepositoryError::Locked(_)) if start.elapsed() < LOCK_TIMEOUT => {
                     self.activity
                         .send_replace("waiting for a lock of the repository".to_owned());
                     // Only the locks of processes that have died.
                     restic::run(&self.access, directory, &["unlock"], |_| {}).await?;
                     sleep(start.elapsed() / 4).await;
                 }
-                (Err(RepositoryError::Restic { output, .. }), Some(path))
-                    if output.contains("config: no such file") =>
-                {
-                    return Err(RepositoryError::NoDirectory(path.display().to_string()));
-                }
-                (result, _) => return result,
+                result => return result,
             }
         }
     }

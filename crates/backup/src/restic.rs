@@ -112,9 +112,9 @@ pub(crate) async fn run(
             .back()
             .is_some_and(|line| FINAL.iter().any(|text| line.contains(text)))
         {
-            return Err(RepositoryError::Restic {
-                command,
-                output: text(tail),
+            return Err(match text(tail) {
+                output if is_missing(&output) => RepositoryError::Missing(access.location.clone()),
+                output => RepositoryError::Restic { command, output },
             });
         }
     }
@@ -128,7 +128,10 @@ pub(crate) async fn run(
         }
         _ if status.success() => Ok(()),
         _ if status.code() == Some(NOT_FOUND) => Err(RepositoryError::NotInstalled),
-        output if output.contains("wrong password") => Err(RepositoryError::WrongPassword),
+        output if output.contains("wrong password") => {
+            Err(RepositoryError::WrongPassword(access.location.clone()))
+        }
+        output if is_missing(&output) => Err(RepositoryError::Missing(access.location.clone())),
         output if output.contains("already locked") => Err(RepositoryError::Locked(output)),
         output if output.is_empty() => Err(RepositoryError::Restic {
             command,
@@ -136,6 +139,19 @@ pub(crate) async fn run(
         }),
         output => Err(RepositoryError::Restic { command, output }),
     }
+}
+
+/// Whether restic has reached the location and found no repository. Only releases since 0.17 have an exit status for that.
+fn is_missing(output: &str) -> bool {
+    let absences = [
+        "no such file",
+        "file does not exist",
+        "key does not exist",
+        "repository does not exist",
+    ];
+    output.contains("bucket does not exist")
+        || output.contains("unable to open config file")
+            && absences.iter().any(|text| output.contains(text))
 }
 
 /// Keeps the last lines, without Go's stack traces.

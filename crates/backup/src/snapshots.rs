@@ -30,7 +30,7 @@ pub(crate) struct Listed {
 }
 
 impl Listed {
-    pub(crate) fn read(&self) -> Option<BackupSnapshot> {
+    pub(crate) fn read(&self, repository: &str) -> Option<BackupSnapshot> {
         let text = |name: &str| {
             self.tags
                 .iter()
@@ -51,6 +51,7 @@ impl Listed {
             bytes: number("bytes")?,
             pause_ms: number("pause")?,
             volumes: number("volumes")?,
+            repository: repository.to_owned(),
         })
     }
 }
@@ -75,7 +76,7 @@ pub(crate) fn options(snapshot: &BackupSnapshot) -> [String; 2] {
         .as_millis();
     let suffix = if *is_dump && name != BackupSnapshot::STATE {
         DUMP
-    } else if *bytes == 0 {
+    } else if *bytes == 0 && name != BackupSnapshot::IMAGES {
         EMPTY
     } else {
         ""
@@ -233,6 +234,7 @@ mod tests {
             bytes: 1,
             pause_ms: 0,
             volumes,
+            repository: String::new(),
         }
     }
 }

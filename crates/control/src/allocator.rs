@@ -178,6 +178,7 @@ impl Allocator {
             | Kind::SavedRevision
             | Kind::PortRule
             | Kind::LeftTies
+            | Kind::NodeData
             | Kind::Edge
             | Kind::NodeContainers
             | Kind::NodeVolumes

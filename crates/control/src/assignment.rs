@@ -9,7 +9,8 @@ use model::spec::Availability;
 use serde::{Deserialize, Serialize};
 
 use crate::object::{
-    Config, Edge, Kind, Network, Node, Object, Secret, Service, Stored, Task, TaskState, Volume,
+    Config, Edge, Kind, Network, Node, NodeData, Object, Secret, Service, Stored, Task, TaskState,
+    Volume,
 };
 use crate::state::{Event, State};
 
@@ -46,6 +47,9 @@ impl Assignment {
             .all::<Volume>()
             .filter(|it| it.concerns(node) || had(it));
         volumes.for_each(|it| all.add(it));
+        let host = state.node_name(node);
+        let own = state.all::<NodeData>().filter(|data| data.node == host);
+        own.for_each(|data| all.add(data));
         for (kind, id) in needed {
             all.0
                 .extend(state.object(kind, id).map(|it| ((kind, id), it)));
@@ -84,6 +88,7 @@ impl Assignment {
                     nodes.extend(it.users.values().map(|it| it.node));
                     nodes.extend(it.superseded.iter().map(|it| it.node));
                 }
+                Object::NodeData(data) => nodes.extend(state.node_named(&data.node)),
                 // No task has a new one yet.
                 Object::Secret(_) | Object::Config(_) if event.before.is_none() => {}
                 Object::Cluster(_)

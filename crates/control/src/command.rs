@@ -73,7 +73,7 @@ pub use stack::{
 };
 pub use standalone::report_containers;
 pub use takeover::{forget_returned, may_add_claims};
-pub use token::{MAX_TOKENS, NewToken, create_token, remove_token};
+pub use token::{MAX_TOKENS, NewToken, create_token, remove_all_tokens, remove_token};
 pub use upkeep::{disable_backups, enable_backups, rebalance, request_backups};
 pub use versions::check_version;
 pub use volume::{

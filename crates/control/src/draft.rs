@@ -166,7 +166,12 @@ impl Draft {
         let mut changes: Vec<_> = self.changes.into_iter().filter_map(change).collect();
         // A new object may take the name of one that is removed.
         changes.sort_by_key(|change| {
-            let freed = [Kind::Service, Kind::PortRule, Kind::LeftTies];
+            let freed = [
+                Kind::Service,
+                Kind::PortRule,
+                Kind::LeftTies,
+                Kind::NodeData,
+            ];
             !matches!(change, Change::Remove(kind, ..) if freed.contains(kind))
         });
         (!changes.is_empty() || self.format.is_some()).then_some(Transaction {

@@ -77,12 +77,12 @@ pub use object::{
     ApiToken, Arrival, Attachment, BackupRecord, BackupSettings, Backups, BadGenericResource,
     Cluster, Config, Description, Edge, EndedRun, Endpoint, FloatingAddress, GenericResources,
     GoodBackup, Kind, LeftTies, LoadState, Manager, Meta, Move, MoveFailure, MoveProgress,
-    MoveState, Network, Node, NodeContainers, NodeCopy, NodeState, NodeStatus, NodeVolumes, Object,
-    Origin, Outcome, PortRule, Published, Reachability, Rebalance, Release, RemovedService,
-    Revision, Runs, STACK_LABEL, SavedRevision, Secret, Service, Slot, StackHistory, StackHold,
-    StandaloneContainer, StandalonePort, Stored, Table, Task, TaskEndings, TaskMove, TaskState,
-    TaskStatus, Tie, TokenRole, TunnelEnd, UnnamedVolumes, Update, UpdateState, Vip, Volume,
-    VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
+    MoveState, Network, Node, NodeContainers, NodeCopy, NodeData, NodeState, NodeStatus,
+    NodeVolumes, Object, Origin, Outcome, PortRule, Published, Reachability, Rebalance, Release,
+    RemovedService, Revision, Runs, STACK_LABEL, SavedRevision, Secret, Service, Slot,
+    StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored, Table, Task, TaskEndings,
+    TaskMove, TaskState, TaskStatus, Tie, TokenRole, TunnelEnd, Uncovered, UnnamedVolumes, Update,
+    UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
 };
 pub use rebalancer::{RebalancePlan, Unmovable};
 pub use releases::verdict::has_job_failed;

@@ -25,7 +25,9 @@ use model::Id;
 use model::spec::{ClusterSpec, ConfigSpec, SecretSpec};
 use serde::{Deserialize, Serialize};
 
-pub use backup::{BackupRecord, BackupSettings, Backups, GoodBackup, LoadState};
+pub use backup::{
+    BackupRecord, BackupSettings, Backups, GoodBackup, LoadState, NodeData, Uncovered,
+};
 pub use edge::{Edge, FloatingAddress};
 pub use generic::{BadGenericResource, GenericResources};
 pub use network::Network;
@@ -237,6 +239,8 @@ objects! {
     PortRule port_rules "rule of port" |rule| Some(&rule.name);
     /// The directories of a removed service.
     LeftTies left_ties "list of ties" |left| Some(&left.service);
+    /// A tied directory or a volume without an owner, and its backups.
+    NodeData node_data "data" |data| Some(&data.name);
 }
 
 impl Object {
@@ -266,6 +270,9 @@ pub struct Cluster {
     pub gossip: GossipKeyRing,
     #[serde(default)]
     pub backups: Option<Box<Backups>>,
+    /// After a restore, the names of the old cluster's nodes that have yet to report their volumes.
+    #[serde(default)]
+    pub unreturned: std::collections::BTreeSet<String>,
 }
 
 impl Cluster {
@@ -280,6 +287,7 @@ impl Cluster {
             trust,
             gossip: GossipKeyRing::default(),
             backups: None,
+            unreturned: [].into(),
         }
     }
 }

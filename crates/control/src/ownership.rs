@@ -57,6 +57,9 @@ impl Ownership {
             let services = draft.all::<Service>().filter(|it| claim::has_any(it));
             self.claiming = Some(services.map(|it| it.id).collect());
         }
+        for volume in all(draft) {
+            crate::volumes::returns::decide(draft, &volume);
+        }
         // Before the users that have failed to start are released.
         let arrival = arrivals::decide(draft);
         for volume in all(draft) {

@@ -61,7 +61,7 @@ impl Scheduler {
         for task in due {
             if let Some(reason) = predecessors
                 .reason_to_wait(draft, &task)
-                .or_else(|| volumes::awaited_restore(draft, &task))
+                .or_else(|| crate::backups::awaited_restore(draft, &task))
                 .map(str::to_owned)
                 .or_else(|| ties::reason_to_wait(draft, &task))
             {
@@ -108,7 +108,9 @@ impl Scheduler {
     /// The tasks to place: new ones, and all waiting ones if there may be room.
     fn changed_tasks(&mut self, draft: &Draft) -> Vec<Arc<Task>> {
         let has_changed = |kind| !draft.changed(kind).is_empty();
-        let mut has_room = has_changed(Kind::Node) || has_changed(Kind::Volume);
+        let mut has_room = [Kind::Node, Kind::Volume, Kind::NodeData]
+            .into_iter()
+            .any(has_changed);
         let mut new = BTreeSet::new();
         for id in draft.changed(Kind::Task) {
             let task = draft.get::<Task>(id);

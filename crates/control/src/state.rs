@@ -8,7 +8,7 @@ use model::Id;
 use serde::{Deserialize, Serialize};
 
 use crate::object::{
-    ApiToken, Cluster, Config, Edge, Kind, LeftTies, Meta, Network, Node, NodeContainers,
+    ApiToken, Cluster, Config, Edge, Kind, LeftTies, Meta, Network, Node, NodeContainers, NodeData,
     NodeVolumes, Object, ObjectTables, PortRule, SavedRevision, Secret, Service, Slot,
     StackHistory, Stored, Table, Task, TaskEndings, Volume,
 };
@@ -128,7 +128,8 @@ impl State {
     }
 
     /// Whether the cluster can store ties, rules of ports and releases.
-    pub(crate) fn has_format_10(&self) -> bool {
+    #[must_use]
+    pub fn has_format_10(&self) -> bool {
         self.format >= Format::new(10)
     }
 
@@ -159,6 +160,7 @@ impl State {
             .chain(each(&self.tables.revisions))
             .chain(each(&self.tables.port_rules))
             .chain(each(&self.tables.left_ties))
+            .chain(each(&self.tables.node_data))
     }
 
     /// The cluster's settings, once it is created.
@@ -306,6 +308,7 @@ impl State {
             Kind::SavedRevision => self.get(id).cloned().map(SavedRevision::wrap),
             Kind::PortRule => self.get(id).cloned().map(PortRule::wrap),
             Kind::LeftTies => self.get(id).cloned().map(LeftTies::wrap),
+            Kind::NodeData => self.get(id).cloned().map(NodeData::wrap),
         }
     }
 
@@ -341,6 +344,7 @@ impl State {
             Object::SavedRevision(_) => drop(self.tables.revisions.remove(&id)),
             Object::PortRule(_) => drop(self.tables.port_rules.remove(&id)),
             Object::LeftTies(_) => drop(self.tables.left_ties.remove(&id)),
+            Object::NodeData(_) => drop(self.tables.node_data.remove(&id)),
             Object::Task(task) => {
                 self.tables.tasks.remove(&id);
                 self.tasks_of_services
@@ -374,6 +378,7 @@ impl State {
             Object::SavedRevision(it) => drop(self.tables.revisions.insert(id, it.clone())),
             Object::PortRule(it) => drop(self.tables.port_rules.insert(id, it.clone())),
             Object::LeftTies(it) => drop(self.tables.left_ties.insert(id, it.clone())),
+            Object::NodeData(data) => drop(self.tables.node_data.insert(id, data.clone())),
             Object::Task(task) => {
                 self.tables.tasks.insert(id, task.clone());
                 self.tasks_of_services.insert((task.service, task.slot, id));
@@ -449,7 +454,8 @@ impl From<State> for Contents {
             .chain(each(state.tables.endings))
             .chain(each(state.tables.revisions))
             .chain(each(state.tables.port_rules))
-            .chain(each(state.tables.left_ties));
+            .chain(each(state.tables.left_ties))
+            .chain(each(state.tables.node_data));
         Self {
             objects: objects.collect(),
             recent,

@@ -103,6 +103,9 @@ fn of_waiting(state: &State, service: &Service) -> Option<(String, String)> {
             format!("netctl volume recover {}", volume.name)
         }
         Some(volume) => format!("netctl volume recover {} NODE", volume.name),
+        None if crate::backups::awaited_restore(state, task).is_some() => {
+            "netctl backup status".to_owned()
+        }
         None if task.status.state == TaskState::Pending => "netctl node ls".to_owned(),
         None => command("ps", service),
     };

@@ -4,6 +4,7 @@
 //! [`crate::ownership`] takes it from there.
 
 pub(crate) mod claim;
+pub(crate) mod returns;
 pub(crate) mod ties;
 pub(crate) mod unnamed;
 pub(crate) mod usage;
@@ -76,6 +77,7 @@ pub(crate) fn create(draft: &mut Draft, name: &str, owner: Option<Id>, files: Vo
         left_by: None,
         is_restored: false,
         backup: crate::object::BackupRecord::default(),
+        returned: None,
     };
     draft.put(volume);
 }
@@ -86,6 +88,7 @@ pub(crate) fn set_owner(draft: &mut Draft, volume: Id, owner: Option<Id>) {
     draft.change(volume, |it: &mut Volume| {
         (it.owner, it.copy, it.files) = (owner, copy, VolumeFiles::Adopted);
         (it.failure, it.arrival, it.contender) = (None, None, None);
+        it.returned = None;
         it.backup.end_wait();
     });
 }
@@ -160,17 +163,6 @@ pub(crate) fn home(state: &State, task: &Task, claims: &[Claim]) -> Result<Optio
     Ok(homes.into_iter().min_by_key(|it| it.is_owner))
 }
 
-/// The reason to wait for a task without a claim on a volume that is yet to be restored: it would make an empty one.
-pub(crate) fn awaited_restore(state: &State, task: &Task) -> Option<&'static str> {
-    let service = state.get::<Service>(task.service)?;
-    let mut volumes = claim::shared(service)
-        .into_iter()
-        .filter_map(|it| state.named::<Volume>(&it.name));
-    volumes
-        .any(|it| it.backup.awaits_restore && !it.backup.is_excluded)
-        .then_some("a volume awaits its restore: see `netctl backup status`")
-}
-
 fn home_of(state: &State, task: &Task, claim: &Claim) -> Result<Option<Home>, String> {
     let name = &claim.name;
     let home = |node, is_owner| Home {
@@ -197,6 +189,9 @@ fn home_of(state: &State, task: &Task, claim: &Claim) -> Result<Option<Home>, St
         return Err(format!(
             "volume data is on {owner} ({name}), and {other} has a copy that may be older or newer: see `netctl volume recover --help`"
         ));
+    }
+    if let Some(reason) = returns::reason_to_wait(state, volume) {
+        return Err(reason);
     }
     match &volume.moving {
         _ if state.get::<Node>(owner).is_none() => Err(format!(
@@ -289,6 +284,17 @@ impl State {
     pub fn node_name(&self, node: Id) -> String {
         let known = self.get::<Node>(node);
         known.map_or_else(|| node.to_string(), |it| it.description.hostname.clone())
+    }
+
+    /// The node with a host name. One that is up comes before an earlier record of the machine.
+    #[must_use]
+    pub fn node_named(&self, host: &str) -> Option<Id> {
+        let named = self
+            .all::<Node>()
+            .filter(|node| node.description.hostname == host);
+        named
+            .min_by_key(|node| node.status.state == NodeState::Down)
+            .map(|node| node.id)
     }
 
     /// Whether a node is down or removed.

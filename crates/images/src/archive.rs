@@ -23,9 +23,9 @@ use crate::tree::clean;
 /// The list of images in an archive of Docker.
 const MANIFEST: &str = "manifest.json";
 /// The list of images in an OCI image layout.
-const INDEX: &str = "index.json";
-const LAYOUT: &str = "oci-layout";
-const BLOBS: &str = "blobs/sha256";
+pub(crate) const INDEX: &str = "index.json";
+pub(crate) const LAYOUT: &str = "oci-layout";
+pub(crate) const BLOBS: &str = "blobs/sha256";
 /// Links that lead to links.
 const MAX_LINKS: usize = 8;
 
@@ -209,7 +209,7 @@ impl Store {
     }
 
     /// The manifest of an image for this platform, also as text.
-    fn own_manifest(&self, image: &Image) -> Result<(Manifest, Vec<u8>), Error> {
+    pub(crate) fn own_manifest(&self, image: &Image) -> Result<(Manifest, Vec<u8>), Error> {
         let missing = || Error::NotFound(image.digest.to_string());
         let digest = self.selected(&image.digest)?.ok_or_else(missing)?;
         let text = self.document(&digest)?.ok_or_else(missing)?;
@@ -243,7 +243,7 @@ impl Files {
 }
 
 /// The images of an OCI image layout with their names.
-fn names(index: &Index) -> Result<Vec<(Name, Digest)>, Error> {
+pub(crate) fn names(index: &Index) -> Result<Vec<(Name, Digest)>, Error> {
     let name = |entry: &Descriptor| {
         let full = entry.annotation(IMAGE_NAME);
         // Some tools write the tag alone.
@@ -255,7 +255,7 @@ fn names(index: &Index) -> Result<Vec<(Name, Digest)>, Error> {
     index.manifests.iter().map(name).collect()
 }
 
-fn blob_path(digest: &Digest) -> PathBuf {
+pub(crate) fn blob_path(digest: &Digest) -> PathBuf {
     Path::new(BLOBS).join(digest.hex())
 }
 

@@ -22,6 +22,7 @@ mod error;
 mod import;
 mod kept;
 mod layer;
+mod layout;
 mod member;
 mod name;
 mod outline;

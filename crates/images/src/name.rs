@@ -37,7 +37,8 @@ pub struct BadName {
 
 impl Name {
     /// The placeholder for an image without a name.
-    pub(crate) fn unnamed(digest: &Digest) -> Self {
+    #[must_use]
+    pub fn unnamed(digest: &Digest) -> Self {
         Self {
             registry: DOCKER_HUB.to_owned(),
             repository: format!("{OFFICIAL}none"),

@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use control::backups::{self, RestoreSource};
 use control::ca::{CaKey, Signer, Signing, Trust, UnlockKey};
 use control::command::{
-    add_node, create_cluster, forget_returned, register_manager, remove_address,
+    add_node, create_cluster, forget_returned, register_manager, remove_address, remove_all_tokens,
     remove_other_managers, reset_other_nodes,
 };
 use control::{Cluster, Draft, Manager, Node, Reachability};
@@ -173,6 +173,7 @@ async fn restore_log(
             add_node(&mut draft, identity.node, Role::Manager).ok()?;
             remove_other_managers(&mut draft, identity.node).ok()?;
             reset_other_nodes(&mut draft, identity.node);
+            remove_all_tokens(&mut draft);
             backups::inherit(&mut draft, &old, request.source.as_ref());
             for address in request.used_addresses {
                 remove_address(&mut draft, address).ok()?;

@@ -83,6 +83,7 @@ pub struct Membership {
     tunnel: watch::Receiver<TunnelStatus>,
     registration: watch::Receiver<Option<swim::Registration>>,
     settings: Arc<Managed>,
+    image_copies: image_copies::Coordinator,
 }
 
 /// Rotation of the gossip key by managers.
@@ -131,6 +132,7 @@ struct NodeContext {
     config: Config,
     managed: Managed,
     images: Images,
+    image_copies: image_copies::Coordinator,
     others: OtherNodes,
     containers: Containers,
     /// Drains endpoints.
@@ -194,6 +196,7 @@ pub fn start(
         config,
         managed,
         images,
+        image_copies: image_copies::Coordinator::default(),
         others,
         containers,
         live,
@@ -229,6 +232,7 @@ pub fn start(
             tunnel: context.tunnel_status.subscribe(),
             registration: context.registration.subscribe(),
             settings: Arc::new(context.managed.clone()),
+            image_copies: context.image_copies.clone(),
         },
         desired_state: context.desired_state.subscribe(),
         manager: context.manager.subscribe(),
@@ -241,6 +245,17 @@ impl Membership {
     /// This node's own settings.
     pub fn settings(&self) -> &Managed {
         &self.settings
+    }
+
+    /// On the leader, the images of services and saved releases that no registry is known to have.
+    ///
+    /// # Errors
+    /// A node that is up, and has not reported its images to this leader.
+    pub fn images_without_registry(
+        &self,
+        state: &control::State,
+    ) -> Result<Vec<rpc::ImageCopy>, Id> {
+        self.image_copies.without_registry(state)
     }
 
     /// Status of the encrypted underlay.

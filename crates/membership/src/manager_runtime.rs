@@ -16,7 +16,6 @@ use tracing::info;
 
 use super::blobs::BlobBroker;
 use super::dispatcher::Notifier;
-use super::image_copies::Coordinator;
 use super::services::ManagerServices;
 use super::state_dir::{LocalNode, StateDir};
 use super::task_logs::LogBroker;
@@ -64,7 +63,7 @@ impl ManagerRuntime {
             notifier: Notifier::default(),
             logs: LogBroker::default(),
             blobs: BlobBroker::default(),
-            copies: Coordinator::default(),
+            copies: context.image_copies.clone(),
             tunnels: TunnelBroker::default(),
             others: context.others.clone(),
             images: context.images.clone(),

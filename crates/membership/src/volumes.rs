@@ -135,6 +135,8 @@ pub(crate) struct Keeper {
     transfers: JoinSet<()>,
     /// The volumes of the last round; `None` before the first.
     known: Option<Vec<Arc<Volume>>>,
+    /// The other data whose checkpoints were last pruned.
+    known_data: Vec<Arc<control::NodeData>>,
     /// Valid copies that this node does not own, and the rounds for which they are still reported.
     found: (Vec<(String, Id)>, u32),
     /// The volumes that managers have assigned to it in this membership. Only of those does it know that they have left.
@@ -166,6 +168,7 @@ impl Keeper {
             pulls: BTreeMap::new(),
             transfers: JoinSet::new(),
             known: None,
+            known_data: Vec::new(),
             found: (Vec::new(), 0),
             owned: BTreeSet::new(),
             problem: String::new(),
@@ -179,7 +182,9 @@ impl Keeper {
         let mut repeat = interval(REPEAT);
         repeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            let is_idle = self.found.1 == 0 && self.known.as_ref().is_some_and(Vec::is_empty);
+            let is_idle = self.found.1 == 0
+                && self.known_data.is_empty()
+                && self.known.as_ref().is_some_and(Vec::is_empty);
             let accepted = async { self.listener.as_ref()?.accept().await.ok() };
             let (mut is_due, mut is_removed) = (false, false);
             tokio::select! {
@@ -204,7 +209,9 @@ impl Keeper {
             let assignment = assignments.borrow_and_update().clone();
             let volumes: Vec<_> = assignment.all::<Volume>().cloned().collect();
             let is_new = self.known.as_ref() != Some(&volumes);
-            if is_new || (is_due || is_removed) && !volumes.is_empty() {
+            let data = Vec::from_iter(assignment.all::<control::NodeData>().cloned());
+            let is_due = (is_due || is_removed) && !(volumes.is_empty() && data.is_empty());
+            if std::mem::replace(&mut self.known_data, data.clone()) != data || is_new || is_due {
                 self.follow_moves(&volumes).await;
                 // Without managers nothing is known about the copies.
                 if assignment.all::<Node>().next().is_some() {
@@ -297,9 +304,7 @@ impl Keeper {
                     }
                 }
             }
-            context.containers.prune_checkpoints(&Vec::from_iter(
-                all.iter().filter(|it| it.owner == Some(context.node)),
-            ));
+            context.containers.prune_checkpoints();
             let outdated = if is_new {
                 store.outdated_copies()
             } else {

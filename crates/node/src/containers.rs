@@ -18,6 +18,7 @@ mod backup;
 mod change;
 mod connection;
 mod container;
+mod directories;
 mod error;
 mod files;
 mod lenient;
@@ -29,6 +30,7 @@ mod registry;
 mod restore;
 mod shutdown;
 mod steps;
+mod survey;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,6 +51,7 @@ use tokio::time::timeout;
 use topology::LocalPart;
 use tracing::{error, warn};
 
+pub use self::backup::Repositories;
 use crate::agent::State;
 use crate::events::Events;
 use crate::host::{CONTAINERS, TASKS, lock, random, shim};

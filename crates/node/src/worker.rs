@@ -7,7 +7,7 @@
 mod assigned;
 mod attachments;
 mod dependencies;
-mod directories;
+pub(crate) mod directories;
 mod files;
 mod part;
 mod policy;

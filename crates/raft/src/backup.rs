@@ -45,6 +45,11 @@ impl Backup {
         }
     }
 
+    #[must_use]
+    pub const fn state(&self) -> &State {
+        &self.state
+    }
+
     /// The state in the backup.
     ///
     /// # Errors

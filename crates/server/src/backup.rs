@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::{BackupEvent, BackupOutcome, Feed, RepositoryAccess};
+use api::{BackupEvent, BackupOutcome, Feed, NodeKey, RepositoryAccess};
 use backup::{Activity, Repository};
 use tokio::time::sleep;
 
@@ -54,13 +54,20 @@ where
     feed
 }
 
+/// The repository at a path below the location. A node's key takes the place of the password.
 pub(crate) fn open(
     agent: &ThisNode,
     access: &RepositoryAccess,
+    (path, key): (&str, Option<&NodeKey>),
     activity: &Activity,
 ) -> Result<Repository, Refusal> {
-    Repository::new(access, agent.host.state_dir.as_ref(), activity.clone())
-        .map_err(|it| Refusal::Unusable(model::chain(&it)))
+    Repository::new(
+        access,
+        (path, key),
+        agent.host.state_dir.as_ref(),
+        activity.clone(),
+    )
+    .map_err(|it| Refusal::Unusable(model::chain(&it)))
 }
 
 pub(crate) fn failed(error: impl std::fmt::Display) -> Refusal {

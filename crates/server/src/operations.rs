@@ -39,7 +39,8 @@ use crate::managed::address::{
     create as create_address, list as addresses, move_to as move_address, remove as remove_address,
     update as update_address,
 };
-use crate::managed::backup::restore::{cluster as restore_cluster, volumes as restore_volumes};
+use crate::managed::backup::restore::volumes as restore_volumes;
+use crate::managed::backup::state::restore as restore_cluster;
 use crate::managed::backup::status::show as backup_status;
 use crate::managed::backup::{
     check as check_backups, disable as disable_backups, enable as enable_backups,

@@ -26,8 +26,6 @@ END
     netctl secret create keys keys >/dev/null
     netctl backup enable --repository "$repository" --password-secret password --credentials-secret keys >&2
     netctl stack deploy shop >&2
-    # In place of a registry.
-    cp web.tar store
     inside shop_db sh -c 'echo row >/data/rows'
     netctl backup enable --schedule '*/5 * * * * *' >&2
     eventually prints '*shop_data' netctl backup ls --format '{{.Name}}' shop_data
@@ -35,8 +33,6 @@ END
     netctl backup now >&2
 else
     refuses 'password does not open' netctl cluster restore --from "$repository" --password-file keys --credentials-file keys
-    cp store/web.tar .
-    load_image
     netctl cluster restore --from "$repository" --password-file password --credentials-file keys >&2
     refuses 'shop_data*waits for a node' netctl backup status
     refuses 'awaits its restore' netctl backup disable

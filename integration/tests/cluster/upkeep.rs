@@ -51,11 +51,33 @@ fn only_a_complete_dump_counts_and_is_loaded() -> Result<()> {
 }
 
 #[test]
-fn the_recipe_of_the_manual_restores_a_whole_postgresql_server() -> Result<()> {
+fn the_recipes_of_the_manual_restore_whole_database_servers() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
     run_in_lab(crate::cluster::node_with("recipe", &[])?, "backups/recipe")
+}
+
+#[test]
+fn backups_have_directories_and_copies_and_a_lost_node_is_recovered() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    run_in_lab(cluster("everything")?, "backups/everything")
+}
+
+#[test]
+fn a_destroyed_server_returns_with_its_directory_and_its_built_image() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let store = tempfile::tempdir_in("/var/tmp")?;
+    let run = |lab: Lab| {
+        symlink(&store, lab.file("store"))?;
+        run_in_lab(lab, "backups/first-server")
+    };
+    run(crate::cluster::node_with("first", &[])?)?;
+    run(nodes("second", 1)?)
 }
 
 #[test]

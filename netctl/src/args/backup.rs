@@ -10,14 +10,15 @@ use super::{FormatArg, ListArgs};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupVerb {
-    /// Back up all owned volumes and the managers' state on a schedule, or change the settings
+    /// Back up all data and the managers' state on a schedule, or change the settings
     ///
-    /// Creates the repository if there is none, and makes the first backups. Each node needs restic. The label
-    /// netd.backup=false on a service or a volume leaves it out. Keep the password outside the cluster, too.
+    /// Backups have all local volumes, all tied directories, and the images that no registry has. This creates the
+    /// repositories, and makes the first backups. Each node needs restic. The label netd.backup=false on a service, a
+    /// container or a volume leaves it out. Keep the password outside the cluster, too.
     Enable(Box<Enable>),
     /// Stop making backups; the repository stays as it is
     Disable,
-    /// Show the settings, and the last backup of each volume
+    /// Show the settings, and the last backup of each volume and directory
     ///
     /// Exits with status 1 if a backup has failed or is overdue, or a volume awaits its restore.
     Status {
@@ -27,42 +28,46 @@ pub(crate) enum BackupVerb {
     /// List the backups in the repository
     #[command(visible_alias = "list")]
     Ls {
-        /// Only those of this volume
+        /// Only those with this name in `netctl backup status`, which is quicker
         volume: Option<String>,
         #[command(flatten)]
         list: ListArgs,
     },
     /// Make backups now
     Now {
-        /// Volume names [default: all volumes and the managers' state]
+        /// Names of volumes, or paths of directories [default: everything]
         #[arg(value_name = "VOLUME")]
         names: Vec<String>,
         /// Return at once; `netctl backup status` shows the progress
         #[arg(short, long)]
         detach: bool,
     },
-    /// Read the whole repository, and verify it
+    /// Read all repositories, and verify them
     Check {
         /// Verify only its structure, without reading the data
         #[arg(long)]
         quick: bool,
     },
-    /// Replace the files of volumes by those of their backups
+    /// Replace the files of volumes or directories by those of their backups
     ///
-    /// The files are fetched first; a failure until then changes nothing. Then the volumes' containers stop, and start
-    /// again with them. The earlier files are kept as NAME.old-XXXXXX. For a lost node see `netctl volume recover`.
+    /// All that a task writes beside them is restored from the same moment. The files are fetched first; a failure until
+    /// then changes nothing. Then the containers stop, and start again with them. The earlier files are kept as
+    /// NAME.old-XXXXXX. For a lost node see `netctl node recover`.
     Restore(Restore),
 }
 
 /// Options of `backup enable`. Those that are not given stay as they are.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Enable {
-    /// restic repository: s3:URL/BUCKET, sftp:USER@HOST:PATH, or a directory that all nodes have mounted
+    /// Location of the restic repositories: s3:URL/BUCKET, sftp:USER@HOST:PATH, or a directory that all nodes have mounted
     #[arg(long, value_name = "LOCATION")]
     repository: Option<String>,
-    /// Secret with the password that encrypts the repository
+    /// Secret with the password that opens all repositories; it stays on the managers
     #[arg(long, value_name = "SECRET")]
     password_secret: Option<String>,
+    /// Give the existing repositories that password in place of the present one
+    #[arg(long, requires = "password_secret", conflicts_with = "repository")]
+    change_password: bool,
     /// Secret with the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…; for SFTP, with a private key and the
     /// server's lines of known_hosts
     #[arg(long, value_name = "SECRET")]
@@ -101,6 +106,7 @@ impl Enable {
         BackupSpec {
             repository: self.repository,
             password_secret: self.password_secret,
+            change_password: self.change_password,
             credentials_secret: self.credentials_secret,
             schedule: self.schedule,
             keep_last: self.keep_last,
@@ -117,9 +123,15 @@ impl Enable {
 /// Options of `backup restore`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
-    /// Volume names; name all of a task to get them from one moment
+    /// Names from `netctl backup status`: a volume, VOLUME@NODE or /PATH@NODE. Without @NODE, the only node that has it
     #[arg(required = true, value_name = "VOLUME")]
     volumes: Vec<String>,
+    /// Leave the other volumes and directories of their tasks as they are
+    #[arg(long)]
+    only: bool,
+    /// Use a backup of this volume or directory, as to refresh staging from production
+    #[arg(long, value_name = "NAME")]
+    from: Option<String>,
     /// Use the newest backup up to this time: 2026-12-22T08:00:00+01:00, UTC without an offset, or 2h for two hours ago
     #[arg(long, value_name = "TIME", value_parser = since)]
     at: Option<Timestamp>,
@@ -144,6 +156,8 @@ impl From<Restore> for VolumeRestore {
     fn from(
         Restore {
             volumes,
+            only,
+            from,
             at,
             snapshot,
             dump,
@@ -154,6 +168,9 @@ impl From<Restore> for VolumeRestore {
     ) -> Self {
         Self {
             volumes,
+            only,
+            from,
+            lost_node: None,
             at,
             snapshot,
             dump,
@@ -165,10 +182,27 @@ impl From<Restore> for VolumeRestore {
     }
 }
 
+/// Options of `node recover`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RecoverNode {
+    /// Name or ID of the lost node
+    #[arg(value_name = "NODE")]
+    pub(crate) name: String,
+    /// Node that gets all of it [default: a new node with that name, or else one that suits each task]
+    #[arg(long, value_name = "NODE")]
+    pub(crate) to: Option<String>,
+    /// Use the newest backups up to this time, as in `netctl backup restore`
+    #[arg(long, value_name = "TIME", value_parser = since)]
+    pub(crate) at: Option<Timestamp>,
+    /// Do not ask
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+}
+
 /// The options of `cluster restore` for a repository.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FromRepository {
-    /// Restore from the repository of `netctl backup enable`, with all volumes
+    /// Restore from the repository of `netctl backup enable`, with all volumes, directories and images
     #[arg(long, value_name = "REPOSITORY", conflicts_with = "file")]
     pub(crate) from: Option<String>,
     /// File with the repository's password, or - for standard input [default: the variable RESTIC_PASSWORD]

@@ -50,6 +50,9 @@ pub(crate) enum ClusterVerb {
         /// File written by `netctl cluster backup`
         #[arg(value_name = "FILE", required_unless_present = "from")]
         file: Option<PathBuf>,
+        /// For a cluster with autolock: file with its unlock key at the time of the backup, or - for standard input
+        #[arg(long, value_name = "FILE", conflicts_with = "from")]
+        unlock_key_file: Option<PathBuf>,
         #[command(flatten)]
         repository: super::backup::FromRepository,
         #[command(flatten)]

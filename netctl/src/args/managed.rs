@@ -195,6 +195,11 @@ pub(crate) enum NodeVerb {
     Promote(Names),
     /// Demote managers to workers
     Demote(Names),
+    /// Restore all volumes and directories of a lost node from their backups
+    ///
+    /// Turn the lost node off first: netd cannot know whether its tasks still write. This names each backup and the time
+    /// that is lost with it, and asks once. It replaces no files that another node has.
+    Recover(super::backup::RecoverNode),
     /// Remove nodes that are down
     Rm {
         #[command(flatten)]

@@ -48,7 +48,7 @@ pub(crate) enum VolumeVerb {
     /// the newest backup and the time that is lost with it, and asks. To use an archive instead:
     /// netctl volume import data --node n3 -i data.tar && netctl volume recover data n3
     Recover {
-        /// Volume name
+        /// Volume name, or another name from `netctl backup status`
         name: String,
         /// Node whose copy becomes the valid one, or that gets the backup; none for a volume on a device, such as NFS
         node: Option<String>,

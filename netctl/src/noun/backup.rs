@@ -20,6 +20,7 @@ impl Shown for BackupSnapshot {
             bytes: 1,
             pause_ms: 0,
             volumes: 1,
+            repository: String::new(),
         }
     }
 }
@@ -63,7 +64,7 @@ pub(crate) fn ago(time: Timestamp) -> String {
 pub(crate) fn summary(item: &BackupItem) -> String {
     match (item.last, item.state.as_str()) {
         (None, state) => state.to_owned(),
-        (Some(last), "ok") => ago(last),
+        (Some(last), "ok" | "empty") => ago(last),
         (Some(last), state) => format!("{} ({state})", ago(last)),
     }
 }
@@ -86,7 +87,7 @@ pub(crate) fn describe(status: &BackupStatus) -> Vec<String> {
         },
     );
     let mut rows = vec!["NAME\tNODE\tSTATE\tLAST\tSIZE\tPAUSE\tNOTE".to_owned()];
-    for it in &status.items {
+    for it in status.items.iter().filter(|item| item.state != "empty") {
         let last = it.last.map_or_else(Default::default, |time| {
             [
                 ago(time),
@@ -94,7 +95,9 @@ pub(crate) fn describe(status: &BackupStatus) -> Vec<String> {
                 format!("{} ms", it.pause_ms),
             ]
         });
-        let note = if it.remedy.is_empty() {
+        let note = if it.message.is_empty() && !it.schedule.is_empty() {
+            format!("own schedule: {}", it.schedule)
+        } else if it.remedy.is_empty() {
             it.message.clone()
         } else {
             format!("{}; see `{}`", it.message, it.remedy)

@@ -13,7 +13,7 @@ use super::input::{confirm, read};
 use super::line::Line;
 use super::print::{self, say, warn};
 use super::progress::poll;
-use crate::args::backup::{BackupVerb, FromRepository};
+use crate::args::backup::{BackupVerb, FromRepository, RecoverNode};
 use crate::cell;
 use crate::failure::Failure;
 use crate::noun::backup::{ago, describe};
@@ -65,7 +65,8 @@ pub(super) async fn execute(
                 .ok_or(Failure::ChecksFailed)
         }
         BackupVerb::Ls { volume, list } => {
-            let mut all = client.list_backups().await?;
+            let mut all = client.list_backups(volume.clone()).await?;
+            // A manager of 0.10.0 lists all.
             all.retain(|it| volume.as_ref().is_none_or(|name| it.name == *name));
             print::rows(&all, &list, out)
         }
@@ -77,7 +78,7 @@ pub(super) async fn execute(
                 .len();
             say(
                 &[format!(
-                    "The repository has {count} backups, and no error was found."
+                    "The repositories have {count} backups, and no error was found."
                 )],
                 out,
             )
@@ -94,13 +95,13 @@ async fn now(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let is_named = !names.is_empty();
-    if !is_named {
-        warn(&client.backup_status().await?.warnings);
-    }
     let (mut awaited, mut line) = (
         client.start_backups(&VolumeNames { names }).await?,
         Line::default(),
     );
+    if !is_named {
+        warn(&client.backup_status().await?.warnings);
+    }
     let mut result = Ok(());
     while !detach && !awaited.is_empty() {
         let (index, item) = poll(async || {
@@ -127,7 +128,7 @@ async fn now(
         line.clear();
         let name = awaited.remove(index).name;
         match item {
-            Some(it) if it.state == "excluded" && !is_named => {}
+            Some(it) if ["excluded", "empty"].contains(&&*it.state) && !is_named => {}
             Some(it) if it.remedy.is_empty() && it.state != "excluded" => {
                 let text = it.last.map(|_| {
                     format!(
@@ -212,7 +213,7 @@ pub(super) async fn recover(
                         && one.services.iter().any(|it| other.services.contains(it))
                 })
     };
-    let mut request = VolumeRestore {
+    let request = VolumeRestore {
         volumes: lost
             .iter()
             .filter(|it| it.name == name || is_partner(it))
@@ -224,10 +225,45 @@ pub(super) async fn recover(
         dry_run: true,
         ..VolumeRestore::default()
     };
-    for it in follow(client.restore_volumes(&request).await?)
-        .await?
-        .snapshots
-    {
+    ask_and_restore(client, request, is_confirmed, out)
+        .await
+        .map(|()| true)
+}
+
+pub(super) async fn recover_node(
+    client: &Client,
+    options: RecoverNode,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let request = VolumeRestore {
+        lost_node: Some(options.name),
+        node: options.to,
+        at: options.at,
+        recover: true,
+        dry_run: true,
+        ..VolumeRestore::default()
+    };
+    ask_and_restore(client, request, options.yes, out).await
+}
+
+/// Names the backups of a dry run and the time that is lost with them, and restores them after one question.
+async fn ask_and_restore(
+    client: &Client,
+    mut request: VolumeRestore,
+    is_confirmed: bool,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let (plan, at) = (
+        follow(client.restore_volumes(&request).await?).await?,
+        request.at,
+    );
+    if !is_confirmed || plan.snapshots.is_empty() {
+        warn(&plan.warnings);
+    }
+    if plan.snapshots.is_empty() {
+        return say(&["There is nothing to restore.".to_owned()], out);
+    }
+    for it in plan.snapshots {
         let minutes = it.time.age(SystemTime::now()).as_secs() / 60 + 1;
         warn(&[format!(
             "the {} backup of {} is from {}: the changes of up to {minutes} min would be lost",
@@ -236,13 +272,13 @@ pub(super) async fn recover(
             it.time
         )]);
     }
-    if !is_confirmed && !confirm("Restore it? A lost node has to be off.") {
+    if !is_confirmed && !confirm("Restore? A lost node has to be off.") {
         return Err(Failure::Over(
             "nothing is restored: confirm, or use --yes".to_owned(),
         ));
     }
     request.dry_run = false;
-    restore(client, &request, out).await.map(|()| true)
+    restore(client, &request, out).await
 }
 
 /// Returns the lines to print.
@@ -299,14 +335,14 @@ pub(super) async fn restore_cluster(
     let mut lines = vec![
         format!(
             "Cluster restored, with its stacks and secrets as of {time} ({}): this node is its manager.", ago(time) ),
-"Volumes get their newest backups; `netctl backup restore VOLUME --at TIME` then goes further back.".to_owned(),
+"Volumes and directories get their newest backups; `netctl backup restore VOLUME --at TIME` then goes further back.".to_owned(),
 "Scheduled jobs run from their next due time on.".to_owned(),
         String::new(),
     ];
     lines.extend(status.items.iter().filter(|it| !it.node.is_empty()).map(|it| match (&it.name, &it.node) {
-        (name, _) if it.state == "excluded" && it.last.is_some() => format!("Volume {name} is left out of backups, and has an earlier one: see `netctl volume recover {name}`."),
-        (name, _) if it.state == "excluded" => format!("Volume {name} is left out of backups: see `netctl volume recover {name} NODE --empty`."),
-        (name, node) => format!("Volume {name} waits for a node named {node}, or goes to another a minute after the last join."),
+        (name, _) if it.state == "excluded" && it.last.is_some() => format!("{name} is left out of backups, and has an earlier one: see `netctl volume recover {name}`."),
+        (name, _) if it.state == "excluded" => format!("{name} is left out of backups: see `netctl volume recover {name} NODE --empty`."),
+        (name, node) => format!("{name} waits for a node named {node}, or goes to another a minute after the last join."),
     }));
     lines.extend([
         "`netctl backup status` shows the progress.".to_owned(),

@@ -39,16 +39,24 @@ pub(super) async fn execute(
         ClusterVerb::Backup { file } => {
             let Backup { data } = client.back_up().await?;
             write_secret(&file, &data.0)?;
-            let what = format!(
-                "{} bytes: the backup contains keys, store it securely.",
-                data.0.len()
-            );
+            let is_locked = client
+                .membership()
+                .await?
+                .cluster
+                .is_some_and(|cluster| cluster.spec.autolock == Some(true));
+            let advice = if is_locked {
+                "the backup is encrypted, and needs the present unlock key"
+            } else {
+                "the backup contains keys, store it securely"
+            };
+            let what = format!("{} bytes: {advice}.", data.0.len());
             vec![what]
         }
         ClusterVerb::Restore {
             file: None,
             repository,
             place,
+            ..
         } => {
             let lines = super::backup::restore_cluster(client, repository, place.into()).await?;
             [
@@ -63,9 +71,10 @@ pub(super) async fn execute(
         }
         ClusterVerb::Restore {
             file: Some(file),
+            unlock_key_file,
             place,
             ..
-        } => restore(client, &file, place.into()).await?,
+        } => restore(client, (&file, unlock_key_file), place.into()).await?,
         ClusterVerb::Unlock { key } => {
             let typed = || read(Path::new("-"));
             let key = key.map_or_else(typed, |key| Ok(key.into_bytes()))?;
@@ -139,9 +148,21 @@ async fn create(client: &Client, founding: &Founding) -> Result<Vec<String>, Fai
     Ok(lines)
 }
 
-async fn restore(client: &Client, file: &Path, place: NodePlace) -> Result<Vec<String>, Failure> {
+async fn restore(
+    client: &Client,
+    (file, key_file): (&Path, Option<PathBuf>),
+    place: NodePlace,
+) -> Result<Vec<String>, Failure> {
     let data = Contents(read(file)?);
-    let node = client.restore(&Restoring { place, data }).await?;
+    let key = key_file.map(|path| read(&path)).transpose()?;
+    let unlock_key = key.map(|key| String::from_utf8_lossy(&key).replace('\u{feff}', ""));
+    let node = client
+        .restore(&Restoring {
+            place,
+            data,
+            unlock_key,
+        })
+        .await?;
     print::warn(&node.warnings);
     warn_of_volumes(client).await;
     Ok(vec![format!(
@@ -219,7 +240,6 @@ fn token(role: Role, tokens: &JoinTokens) -> &str {
     }
 }
 
-/// Managers cannot tell the copy that a backup knows from one that has replaced it since.
 async fn warn_of_volumes(client: &Client) {
     for node in client.nodes().await.unwrap_or_default() {
         if client
@@ -227,7 +247,7 @@ async fn warn_of_volumes(client: &Client) {
             .await
             .is_ok_and(|it| !it.volumes.is_empty())
         {
-            let text = "volumes return to the owners that the backup knows: for one that was recovered since, join its present node first";
+            let text = "tasks with volumes wait until each old node has joined or is removed, since any of them may have a newer copy: see `netctl service ps`";
             return print::warn(&[text.to_owned()]);
         }
     }

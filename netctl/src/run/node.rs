@@ -31,6 +31,7 @@ pub(super) async fn execute(
             found.show(&format, describe, out)
         }
         NodeVerb::Add(it) => super::machines::add(is_known.then_some(client), it, out).await,
+        NodeVerb::Recover(options) => super::backup::recover_node(client, options, out).await,
         NodeVerb::Ps(it) => list_tasks(client, &it, out).await,
         NodeVerb::Update(it) => update(client, &it, out).await,
         NodeVerb::Promote(of) => update(client, &with_role(of.names, Role::Manager), out).await,

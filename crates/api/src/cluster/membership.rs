@@ -158,6 +158,9 @@ pub struct Restoring {
     pub place: NodePlace,
     /// [`Backup::data`] of the other.
     pub data: Contents,
+    /// The unlock key that it had at the time, if it had autolock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unlock_key: Option<String>,
 }
 
 /// What a manager needs after a restart.

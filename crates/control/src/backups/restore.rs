@@ -4,16 +4,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::Id;
-use model::spec::{Labels, SecretSpec};
+use model::spec::{Availability, Labels, SecretSpec};
 
-use super::{LABEL, Subject, covers, is_on_device, label, reset_all, sharers};
+use super::subject::{self, Subject};
+use super::{LABEL, covers, is_on_device, reset_all, settle_on, sharers};
 use crate::draft::Draft;
-use crate::object::{Cluster, Kind, LoadState, Meta, Node, NodeState, NodeVolumes, Secret, Volume};
+use crate::object::{
+    Cluster, Kind, LoadState, Meta, Node, NodeData, NodeState, NodeVolumes, Secret, Service, Task,
+    Volume,
+};
 use crate::ownership::moves;
 use crate::state::State;
 use crate::time::Time;
+use crate::volumes::claim;
+use crate::volumes::returns::LOST;
 
-const LOST: &str = "it is lost with the cluster that was backed up";
 /// Time for a new node to report the volumes that it has.
 const REPORT: Duration = Duration::from_secs(3);
 /// Time without a join after which volumes stop waiting for a node with the name of their owner.
@@ -43,6 +48,7 @@ pub fn inherit(draft: &mut Draft, old: &Cluster, source: Option<&RestoreSource>)
     let now = draft.time();
     backups.ancestors.insert(0, old.id);
     backups.schedule.take_due(now);
+    backups.images = None;
     if let Some(source) = source {
         let settings = &mut backups.settings;
 
@@ -59,12 +65,19 @@ pub fn inherit(draft: &mut Draft, old: &Cluster, source: Option<&RestoreSource>)
     if source.is_none() {
         return;
     }
-    let volumes = draft.all::<Volume>().filter(|it| {
-        covers(draft, it)
-            && (!it.backup.is_excluded || label(draft, it, LABEL).is_some_and(|it| it.0 == "true"))
-    });
-    for id in Vec::from_iter(volumes.map(|it| it.id)) {
-        Subject::Volume(id).change(draft, |it| {
+    let has_backup = |subject: &Subject| {
+        let is_excluded = subject
+            .record(draft)
+            .is_some_and(|record| record.is_excluded);
+        subject.is_covered(draft)
+            && subject.data(draft).is_none_or(|data| !data.is_on_device)
+            && (!is_excluded
+                || subject
+                    .label(draft, LABEL)
+                    .is_some_and(|(value, _)| value == "true"))
+    };
+    for subject in Vec::from_iter(subject::of_files(draft).filter(has_backup)) {
+        subject.change(draft, |it| {
             (it.awaits_restore, it.is_excluded, it.load) = (true, false, LoadState::Done);
             it.request(now);
         });
@@ -144,8 +157,7 @@ fn namesake(state: &State, node: Id) -> Option<Id> {
 }
 
 /// A volume of a lost owner, with those that have to come back on the same node.
-#[must_use]
-pub fn lost_group(state: &State, volume: &Arc<Volume>) -> Vec<Arc<Volume>> {
+fn lost_group(state: &State, volume: &Arc<Volume>) -> Vec<Arc<Volume>> {
     let mut group = moves::group(state, volume);
     let of_replicas = super::group(state, volume);
     group.extend(Vec::from_iter(
@@ -163,10 +175,7 @@ pub fn lost_group(state: &State, volume: &Arc<Volume>) -> Vec<Arc<Volume>> {
 }
 
 /// The node for lost volumes: the one with their partners or their owner's name, else the best for their tasks.
-///
-/// # Errors
-/// The reason why none fits, or why the `wanted` one does not.
-pub fn new_owner(state: &State, group: &[Arc<Volume>], wanted: Option<Id>) -> Result<Id, String> {
+fn new_owner(state: &State, group: &[Arc<Volume>], wanted: Option<Id>) -> Result<Id, String> {
     let owners = Vec::from_iter(
         group
             .iter()
@@ -208,7 +217,7 @@ pub fn left_out<'a>(
     volume: &'a Volume,
     node: Id,
 ) -> impl Iterator<Item = &'a str> {
-    let reaches = move |service: &crate::Service| {
+    let reaches = move |service: &Service| {
         let tasks = state.tasks_of(service.id).filter(|it| it.is_wanted());
         let may_come = tasks
             .map(|it| it.node.is_none_or(|it| it == node || state.is_down(it)))
@@ -223,13 +232,139 @@ pub fn left_out<'a>(
         .map(|(it, _)| it.spec.name.as_str())
 }
 
+/// Lost files, with all that have to come back on the same node.
+#[must_use]
+pub fn lost_together(state: &State, first: Subject) -> Vec<Subject> {
+    let awaits = |subject: Subject| {
+        subject
+            .record(state)
+            .is_some_and(|record| record.awaits_restore)
+    };
+    let is_lost = |other: Subject| match other.volume(state) {
+        Some(volume) => {
+            volume.owner.is_some_and(|owner| state.is_down(owner)) && !is_on_device(state, volume)
+        }
+        None => awaits(other) == awaits(first) && !other.is_on_device(state),
+    };
+    let has_backup = |other: Subject| {
+        other
+            .record(state)
+            .is_some_and(|record| !record.is_excluded)
+            && (awaits(other) || other.is_covered(state))
+    };
+    subject::closure(state, first, lost_group, |other| {
+        is_lost(other) && has_backup(other)
+    })
+}
+
+/// The node for such a group: the one with the name of the lost node, else one that suits its tasks.
+///
+/// # Errors
+/// The reason why none fits, or why the `wanted` one does not.
+pub fn new_place(state: &State, group: &[Subject], wanted: Option<Id>) -> Result<Id, String> {
+    let volumes = Vec::from_iter(
+        group
+            .iter()
+            .filter_map(|subject| subject.volume(state).cloned()),
+    );
+    let data = Vec::from_iter(group.iter().filter_map(|subject| subject.data(state)));
+    let Some(first) = data.first() else {
+        return new_owner(state, &volumes, wanted);
+    };
+    let only = wanted.or_else(|| {
+        Some(
+            ready(state)
+                .find(|node| node.description.hostname == first.node)?
+                .id,
+        )
+    });
+    let mut nodes =
+        Vec::from_iter(ready(state).filter(|node| only.is_none_or(|only| node.id == only)));
+    nodes.sort_by_key(|node| state.tasks_on(node.id).count());
+    let mut reason = "no such node is ready".to_owned();
+    for node in nodes {
+        if let Some(misfit) = data.iter().find_map(|data| misfit(state, data, node)) {
+            reason = misfit;
+            continue;
+        }
+        if volumes.is_empty() {
+            return Ok(node.id);
+        }
+        let mut moved = Draft::new(state, Time::default(), 0);
+        data.iter()
+            .for_each(|data| settle_on(&mut moved, data.id, node.id, false));
+        match moves::target(&moved, &volumes, |other| other == node.id) {
+            Ok(node) => return Ok(node),
+            Err(misfit) => reason = misfit,
+        }
+    }
+    Err(reason)
+}
+
+/// The reason why a node cannot take the data of another one.
+fn misfit(state: &State, data: &NodeData, node: &Node) -> Option<String> {
+    let host = &node.description.hostname;
+    let mut services = data
+        .services
+        .iter()
+        .filter_map(|name| state.named::<Service>(name));
+    if *host == data.node {
+        None
+    } else if state
+        .named::<NodeData>(&NodeData::name_of(&data.source, host))
+        .is_some()
+        || state
+            .get::<NodeVolumes>(node.id)
+            .is_some_and(|listed| listed.names.contains(&data.source))
+    {
+        Some(format!("{host} has its own {}", data.source))
+    } else if node.spec.availability != Availability::Active {
+        Some(format!("{host} takes no new tasks"))
+    } else {
+        let excluded = services.find(|service| {
+            !crate::constraint::meets(node, &service.spec.task.placement.constraints)
+        })?;
+        Some(format!(
+            "the constraints of {} exclude {host}",
+            excluded.spec.name
+        ))
+    }
+}
+
 /// That node, once no better one is expected.
-pub(super) fn target(state: &State, group: &[Arc<Volume>], now: Time) -> Option<Id> {
-    let quiet = now.since(ready(state).map(|it| it.status.since).max()?);
-    let wait = if namesake(state, group.first()?.owner?).is_some() {
+pub(super) fn target(state: &State, group: &[Subject], now: Time) -> Option<Id> {
+    let quiet = now.since(ready(state).map(|node| node.status.since).max()?);
+    let host = group.first()?.host(state);
+    let wait = if ready(state).any(|node| node.description.hostname == host) {
         REPORT
     } else {
         JOINS
     };
-    new_owner(state, group, None).ok().filter(|_| quiet >= wait)
+    (quiet >= wait).then(|| new_place(state, group, None).ok())?
+}
+
+/// The reason to wait for a task that would start on empty files which are yet to be restored. One with a claim waits for the owner.
+pub(crate) fn awaited_restore(state: &State, task: &Task) -> Option<&'static str> {
+    state
+        .backups()
+        .filter(|backups| !backups.ancestors.is_empty())?;
+    let service = state.get::<Service>(task.service)?;
+    let mut volumes = claim::shared(service)
+        .into_iter()
+        .filter_map(|claim| state.named::<Volume>(&claim.name));
+    let mut own = state.all::<NodeData>().filter(|data| {
+        data.backup.awaits_restore
+            && data
+                .services
+                .iter()
+                .any(|name| name == service.spec.name.as_str())
+    });
+    // A copy that no node can take is missed by no task that can start.
+    let is_missed = |data: &Arc<NodeData>| {
+        data.is_directory()
+            || !data.backup.is_excluded && new_place(state, &[Subject::Data(data.id)], None).is_ok()
+    };
+    (volumes.any(|volume| volume.backup.awaits_restore && !volume.backup.is_excluded)
+        || own.any(is_missed))
+    .then_some("its files await their restore: see `netctl backup status`")
 }

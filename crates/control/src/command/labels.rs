@@ -5,7 +5,7 @@ use model::spec::{ServiceSpec, policy};
 use crate::{API_LABEL, ScopeLabel, backups, rebalancer};
 
 /// The labels of services that netd reads. `netd.tags.PORT` is the only family.
-const KNOWN: [&str; 25] = [
+const KNOWN: [&str; 26] = [
     ServiceSpec::ADDRESSES,
     "netd.affinity",
     "netd.algorithm",
@@ -15,6 +15,7 @@ const KNOWN: [&str; 25] = [
     backups::LABEL,
     backups::COMMAND,
     backups::LOAD,
+    backups::SCHEDULE,
     ServiceSpec::COMPOSE,
     ServiceSpec::DATA_DIRS,
     ServiceSpec::DEPENDS_ON,

@@ -95,11 +95,21 @@ pub fn reset_other_nodes(draft: &mut Draft, but: Id) {
     let now = draft.time();
     let others = draft.all::<Node>().filter(|it| it.id != but);
     let others: Vec<Id> = others.map(|it| it.id).collect();
+    if let Some(id) = draft
+        .cluster()
+        .filter(|_| draft.has_format_10())
+        .map(|cluster| cluster.id)
+    {
+        let hosts = others.iter().map(|other| draft.node_name(*other)).collect();
+        draft.change(id, |cluster: &mut crate::Cluster| {
+            cluster.unreturned = hosts
+        });
+    }
     for other in others {
         draft.change(other, |node: &mut Node| {
             node.set_state(
                 NodeState::Down,
-                "it is in the cluster that was backed up",
+                crate::volumes::returns::IN_OLD_CLUSTER,
                 now,
             );
         });

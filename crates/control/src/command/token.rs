@@ -63,6 +63,13 @@ pub fn remove_token(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
     Ok(())
 }
 
+/// Removes the tokens of a restored cluster. Any of them may have been revoked since the backup.
+pub fn remove_all_tokens(draft: &mut Draft) {
+    for id in Vec::from_iter(draft.all::<ApiToken>().map(|token| token.id)) {
+        draft.remove::<ApiToken>(id);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

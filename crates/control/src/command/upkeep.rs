@@ -3,16 +3,24 @@
 use model::Id;
 use model::spec::ServiceSpec;
 
-use super::{CommandError, UpkeepRefusal, VolumeRefusal};
+use super::{CommandError, UpkeepRefusal};
 use crate::backups::{self, Subject};
 use crate::draft::Draft;
-use crate::object::{BackupSettings, Backups, Cluster, Secret, Service, Volume};
+use crate::object::{BackupSettings, Backups, Cluster, Secret, Service};
 use crate::rebalancer::{self, RebalancePlan};
 use crate::schedule::Schedule;
 use crate::state::State;
-use crate::volumes::claim::data_mounts;
+use crate::volumes::claim::{data_mounts, named_mounts};
 
 pub(super) fn check_labels(spec: &ServiceSpec) -> Result<(), UpkeepRefusal> {
+    let of_mounts =
+        named_mounts(&spec.task).filter_map(|mount| mount.labels.get(backups::SCHEDULE));
+    for expression in of_mounts
+        .map(String::as_str)
+        .chain(spec.any_label(backups::SCHEDULE))
+    {
+        Schedule::new(expression, None, crate::Time::default()).map_err(UpkeepRefusal::Schedule)?;
+    }
     for label in [backups::COMMAND, backups::LOAD] {
         let of_mounts = data_mounts(&spec.task)
             .filter_map(|it| it.labels.get(label))
@@ -120,14 +128,19 @@ pub fn enable_backups(
         draft.existing::<Secret>(id)?;
     }
     let id = super::existing(draft)?.id;
-    let mut backups = draft
+    let known = draft
         .cluster()
         .and_then(|it| it.backups.as_deref())
-        .cloned()
-        .unwrap_or_else(|| Backups::new(settings.clone(), schedule.clone()));
+        .cloned();
+    let mut backups = known.unwrap_or_else(|| Backups {
+        key_seed: draft.has_format_10().then(|| draft.new_unlock_key()),
+        ..Backups::new(settings.clone(), schedule.clone())
+    });
     let is_other = backups.settings.repository_id != settings.repository_id;
     if is_other {
         check_restored(draft)?;
+        backups.images = None;
+        backups.repositories.values_mut().for_each(String::clear);
         let known = backups
             .damaged
             .remove(&settings.repository_id)
@@ -152,6 +165,7 @@ pub fn enable_backups(
             }
         });
     }
+    backups::note_all_labels(draft);
     Ok(())
 }
 
@@ -170,10 +184,15 @@ pub fn disable_backups(draft: &mut Draft) -> Result<(), CommandError> {
 }
 
 fn check_restored(state: &State) -> Result<(), UpkeepRefusal> {
-    let awaited = state
-        .all::<Volume>()
-        .find(|it| it.backup.awaits_restore && !it.backup.is_excluded);
-    awaited.map_or(Ok(()), |it| Err(UpkeepRefusal::Awaited(it.name.clone())))
+    let is_awaited = |subject: &Subject| {
+        subject
+            .record(state)
+            .is_some_and(|record| record.awaits_restore && !record.is_excluded)
+    };
+    let awaited = backups::subjects(state).into_iter().find(is_awaited);
+    awaited.map_or(Ok(()), |subject| {
+        Err(UpkeepRefusal::Awaited(subject.name(state).to_owned()))
+    })
 }
 
 /// Requests backups of these volumes; without names, of everything. Returns their subjects.
@@ -183,26 +202,32 @@ fn check_restored(state: &State) -> Result<(), UpkeepRefusal> {
 pub fn request_backups(draft: &mut Draft, names: &[String]) -> Result<Vec<Subject>, CommandError> {
     draft.backups().ok_or(UpkeepRefusal::NoBackups)?;
     if names.is_empty() {
-        return Ok(backups::request_all(draft));
+        return Ok(backups::request_all(draft, |_| true));
     }
-    let (mut subjects, now) = (Vec::new(), draft.time());
+    let mut subjects = Vec::new();
     for name in names {
-        let volume = draft.named::<Volume>(name).filter(|it| it.owner.is_some());
-        let volume = volume.ok_or_else(|| VolumeRefusal::NoOwner(name.clone()))?;
-        if !backups::covers(draft, volume) {
+        // The name of a volume or the path of a directory alone stands for those of all nodes.
+        let copies = draft
+            .all::<crate::NodeData>()
+            .filter(|data| data.source == *name)
+            .map(|data| Subject::Data(data.id));
+        let mut named = Vec::from_iter(Subject::named(draft, name).into_iter().chain(copies));
+        if named.is_empty() {
+            return Err(UpkeepRefusal::Unknown(name.clone()).into());
+        }
+        named.retain(|subject| subject.is_covered(draft));
+        if named.is_empty() {
             return Err(UpkeepRefusal::Excluded(name.clone()).into());
         }
         subjects.extend(
-            backups::group(draft, volume)
-                .iter()
-                .map(|it| Subject::Volume(it.id)),
+            named
+                .into_iter()
+                .flat_map(|subject| backups::together(draft, subject)),
         );
     }
     // A restore from nothing finds volumes by the managers' state, and their services in it.
     subjects.push(Subject::State);
-    subjects
-        .iter()
-        .for_each(|it| it.change(draft, |it| it.request(now)));
+    backups::request(draft, &subjects);
     Ok(subjects)
 }
 

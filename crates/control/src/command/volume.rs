@@ -19,6 +19,7 @@ use crate::object::{
 use crate::ownership::moves;
 use crate::state::{FindError, State};
 use crate::volumes::claim::{self, ScopeLabel};
+use crate::volumes::returns::{self, give_up};
 use crate::volumes::{self, unnamed};
 
 pub use adoption::{FoundCopy, report_volume_names};
@@ -140,15 +141,6 @@ pub fn recover_volume(draft: &mut Draft, name: &str, node: Option<Id>) -> Result
     Ok(volume.id)
 }
 
-/// Declares that a task on a node that is down has ended.
-fn give_up(draft: &mut Draft, task: Id, message: String) {
-    let now = draft.time();
-    draft.change(task, |task: &mut Task| {
-        (task.status.state, task.status.since) = (TaskState::Orphaned, now);
-        task.status.message = message;
-    });
-}
-
 /// Forgets a volume whose owner was removed from the cluster; returns whether it was such a one.
 pub fn forget_volume(draft: &mut Draft, name: &str) -> bool {
     let is_lost = |it: &&Arc<Volume>| {
@@ -254,17 +246,7 @@ fn take_back(draft: &mut Draft, node: Id, name: &str, copy: Id) {
             it.contender = Some(NodeCopy { node, copy })
         });
     }
-    for task in volume.users.keys() {
-        give_up(
-            draft,
-            *task,
-            format!("the node of volume {name} has joined again"),
-        );
-    }
-    draft.change(volume.id, |it: &mut Volume| {
-        (it.owner, it.files) = (Some(node), VolumeFiles::Marked);
-        it.backup.end_wait();
-    });
+    returns::take(draft, &volume, node);
 }
 
 /// Takes a node's report. One that is late, or not that node's to make, changes nothing.

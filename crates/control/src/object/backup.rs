@@ -1,11 +1,15 @@
 //! The settings of backups, and their results.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::Id;
+use model::spec::Labels;
 use serde::{Deserialize, Serialize};
 
+use super::Meta;
 use crate::Time;
+use crate::ca::UnlockKey;
 use crate::schedule::Schedule;
 
 /// Delays before the attempts after a failure. They are few, since each may pause a task.
@@ -34,12 +38,97 @@ pub struct Backups {
     /// Of the last check of the repository.
     pub check: BackupRecord,
     /// The errors of the last checks of earlier repositories, by their IDs.
-    pub damaged: std::collections::BTreeMap<String, String>,
+    pub damaged: BTreeMap<String, String>,
+    /// The keys of nodes derive from it. Format 9 has none: all nodes get the password of one repository.
+    #[serde(default)]
+    pub key_seed: Option<UnlockKey>,
+    /// The secret whose password workers have been sent in format 9.
+    #[serde(default)]
+    pub exposed_password: Option<Id>,
+    /// The paths of the repositories, each with the identifier of its nodes' key. That is empty until the key is known to work.
+    #[serde(default)]
+    pub repositories: BTreeMap<String, String>,
+    /// Of the nodes' lists of their data.
+    #[serde(default)]
+    pub survey: BackupRecord,
+    #[serde(default)]
+    pub uncovered: Uncovered,
+    /// The images of standalone containers that no registry has, by their digests. The name is empty unless a manager has given it.
+    #[serde(default)]
+    pub container_images: BTreeMap<String, String>,
+    /// The hash of the list of images that was last stored, and the identifier of that snapshot.
+    #[serde(default)]
+    pub images: Option<(String, String)>,
+}
+
+/// The findings of the last survey about files that no backup has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Uncovered {
+    /// The sources of writable binds that have had no files on any node.
+    pub unwritten: BTreeSet<String>,
+    /// The writable binds and network volumes of standalone containers, by `CONTAINER on NODE`.
+    pub of_containers: BTreeMap<String, Vec<String>>,
+}
+
+/// Files of one node that are no volume with an owner: a tied directory, or the node's own copy of a volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeData {
+    pub id: Id,
+    pub meta: Meta,
+    /// `SOURCE@NODE`.
+    pub name: String,
+    /// An absolute path, or the name of a volume.
+    pub source: String,
+    /// The host name of the node: a machine that joins again has another identifier.
+    pub node: String,
+    /// The services that write it, or have last done so.
+    pub services: Vec<String>,
+    /// The standalone containers that write it.
+    pub containers: Vec<String>,
+    /// The labels about backups that the node has found on the volume or its containers.
+    pub labels: Labels,
+    /// Whether it is a volume whose name netd has made up.
+    pub is_unnamed: bool,
+    /// Whether it is a volume that mounts a device or a directory of the node. No restore replaces those files.
+    pub is_on_device: bool,
+    /// Whether a task has written there, so that it has to exist.
+    pub has_files: bool,
+    pub backup: BackupRecord,
+}
+
+impl NodeData {
+    /// A record that is not committed yet, without writers.
+    #[must_use]
+    pub fn new(source: &str, node: &str) -> Self {
+        Self {
+            id: Id::new(0),
+            meta: Meta::default(),
+            name: Self::name_of(source, node),
+            source: source.to_owned(),
+            node: node.to_owned(),
+            services: Vec::new(),
+            containers: Vec::new(),
+            labels: Labels::new(),
+            is_unnamed: false,
+            is_on_device: false,
+            has_files: false,
+            backup: BackupRecord::default(),
+        }
+    }
+
+    #[must_use]
+    pub fn is_directory(&self) -> bool {
+        self.source.starts_with('/')
+    }
+
+    pub(crate) fn name_of(source: &str, node: &str) -> String {
+        format!("{source}@{node}")
+    }
 }
 
 impl Backups {
     pub(crate) fn new(settings: BackupSettings, schedule: Schedule) -> Self {
-        let [state, retention, check] = Default::default();
+        let [state, retention, check, survey] = Default::default();
         Self {
             is_enabled: true,
             settings,
@@ -49,6 +138,13 @@ impl Backups {
             state,
             retention,
             check,
+            key_seed: None,
+            exposed_password: None,
+            repositories: BTreeMap::new(),
+            survey,
+            uncovered: Uncovered::default(),
+            container_images: BTreeMap::new(),
+            images: None,
         }
     }
 }
@@ -101,6 +197,9 @@ pub struct BackupRecord {
     pub load: LoadState,
     /// Whether the volume is lost with its cluster. Requests are then for its restore.
     pub awaits_restore: bool,
+    /// From the label `netd.backup.schedule`. It takes the place of the cluster's schedule.
+    #[serde(default)]
+    pub schedule: Option<Schedule>,
 }
 
 /// The progress of a dump into its volume.
@@ -167,6 +266,7 @@ impl BackupRecord {
     /// Forgets requests and failures.
     pub(crate) fn reset(&mut self) {
         (self.requested, self.awaits_restore) = (0, false);
+        self.schedule = None;
         self.answer(0, Ok(()), Time::default());
     }
 

@@ -45,6 +45,9 @@ pub struct Volume {
     pub is_restored: bool,
     #[serde(default)]
     pub backup: super::BackupRecord,
+    /// After a restore, the node with the copy that the backup knows. A node that has yet to return may have a newer one.
+    #[serde(default)]
+    pub returned: Option<Id>,
 }
 
 /// The named volumes on a node's disk, at its last report. They answer for the node while it is down.

@@ -99,6 +99,7 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
                 (&before.state, &now.state),
                 (&before.retention, &now.retention),
                 (&before.check, &now.check),
+                (&before.survey, &now.survey),
             ];
             (detail, event.is_warning) = (
                 records
@@ -109,6 +110,11 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
             event
                 .attributes
                 .insert("name".to_owned(), "backup".to_owned());
+        }
+        Object::NodeData(now) => {
+            let before = before.and_then(control::NodeData::unwrap)?;
+            (detail, event.is_warning) = (backup_failure(&before.backup, &now.backup)?, true);
+            changed(&mut event.attributes, "backup", ("", "failed"));
         }
         Object::ApiToken(_)
         | Object::StackHistory(_)

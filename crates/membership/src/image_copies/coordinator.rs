@@ -92,17 +92,7 @@ impl Coordinator {
             });
             nodes.clone()
         };
-        let candidates = reports.iter().filter_map(|(id, reported)| {
-            let node = state.get::<Node>(*id).filter(|node| node.is_present())?;
-            Some(Candidate {
-                id: *id,
-                is_manager: node.role == Role::Manager,
-                is_drained: node.spec.availability == Availability::Drain,
-                report: &reported.report,
-            })
-        });
-        let wanted = Vec::from_iter(named_in(state));
-        for (node, order) in plan(&wanted, &Vec::from_iter(candidates)) {
+        for (node, order) in orders(state, &reports) {
             reports[&node].orders.send_if_modified(|sent| {
                 let is_new = sent.as_ref() != Some(&order);
                 *sent = Some(order);
@@ -111,9 +101,35 @@ impl Coordinator {
         }
     }
 
+    /// All images that nodes are to keep; the error is a node whose report is missing.
+    pub(crate) fn without_registry(&self, state: &State) -> Result<Vec<rpc::ImageCopy>, Id> {
+        let reports = self.nodes().clone();
+        let mut present = state.all::<Node>().filter(|node| node.is_present());
+        if let Some(silent) = present.find(|node| !reports.contains_key(&node.id)) {
+            return Err(silent.id);
+        }
+        Ok(Vec::from_iter(Order::from_iter(
+            orders(state, &reports).into_values().flatten(),
+        )))
+    }
+
     fn nodes(&self) -> MutexGuard<'_, BTreeMap<Id, Reported>> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn orders(state: &State, reports: &BTreeMap<Id, Reported>) -> BTreeMap<Id, Order> {
+    let candidates = reports.iter().filter_map(|(id, reported)| {
+        let node = state.get::<Node>(*id).filter(|node| node.is_present())?;
+        Some(Candidate {
+            id: *id,
+            is_manager: node.role == Role::Manager,
+            is_drained: node.spec.availability == Availability::Drain,
+            report: &reported.report,
+        })
+    });
+    let wanted = Vec::from_iter(named_in(state));
+    plan(&wanted, &Vec::from_iter(candidates))
 }
 
 impl Reporter {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Weak};
 
+use backup::layout::file_name;
 use bytes::Bytes;
 use model::Id;
 use model::spec::{holds_data, is_volume_name};
@@ -17,6 +18,7 @@ use tokio::task::JoinHandle;
 
 use tracing::warn;
 
+use super::directories::is_path;
 use super::{Containers, Entry};
 use crate::host::{lock, random, read_tail};
 use crate::lifecycle::Stop;
@@ -174,7 +176,12 @@ impl Import {
             .await?;
         let all = std::slice::from_ref(&self.replacement);
         let holds = Replacement::hold_all(all).await?;
-        if let Some(job) = self.replacement.containers.running_job(all).await? {
+        if let Some(job) = self
+            .replacement
+            .containers
+            .running_job(&[&self.replacement.name])
+            .await?
+        {
             return Err(VolumeError::Archive(format!(
                 "job {job} runs with the volume: wait for its end"
             )));
@@ -481,7 +488,8 @@ impl Containers {
         }
     }
 
-    async fn start_stopped(&self, volume: &str) -> Result<(), VolumeError> {
+    /// Takes the [`file_name`] of a volume or a directory.
+    pub(super) async fn start_stopped(&self, volume: &str) -> Result<(), VolumeError> {
         let notes = self.0.directory.with_file_name(STOPPED).join(volume);
         let mut result = Ok(());
         for note in fs::read_dir(&notes).into_iter().flatten().flatten() {
@@ -495,13 +503,20 @@ impl Containers {
         result
     }
 
+    /// The containers that run with a volume or a directory.
     pub(super) async fn running_users(
         &self,
         name: &str,
     ) -> Result<Vec<(Entry, Running)>, VolumeError> {
-        let users = match self.volume(name.to_owned()).await {
-            Err(VolumeError::NotFound(_)) => Vec::new(),
-            found => found?.1,
+        let users = if is_path(name) {
+            let path = PathBuf::from(name);
+            self.blocking(move |containers| Ok(containers.directory_users(&path)))
+                .await?
+        } else {
+            match self.volume(name.to_owned()).await {
+                Err(VolumeError::NotFound(_)) => Vec::new(),
+                found => found?.1,
+            }
         };
         let running = |id: &String| {
             let container = self.lookup(id).ok()?;
@@ -513,8 +528,12 @@ impl Containers {
     }
 
     /// Stops the containers of a volume, each by its own signal and grace period.
-    async fn stop_users(&self, name: &str) -> Result<(), VolumeError> {
-        let notes = self.0.directory.with_file_name(STOPPED).join(name);
+    pub(super) async fn stop_users(&self, name: &str) -> Result<(), VolumeError> {
+        let notes = self
+            .0
+            .directory
+            .with_file_name(STOPPED)
+            .join(file_name(name));
         for (container, _) in self.running_users(name).await? {
             let noted =
                 fs::create_dir_all(&notes).and_then(|()| fs::write(notes.join(container.id()), ""));

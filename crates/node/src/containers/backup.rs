@@ -1,5 +1,6 @@
-//! A node's part in backups: checkpoints and dumps of its volumes.
+//! A node's part in backups: checkpoints and dumps of its volumes and directories.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, chown};
@@ -10,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api::{BackupSnapshot, NodeBackup, TaskCommand, VolumeToSave};
 use backup::checkpoint::{self, Totals, Writers};
+use backup::layout::file_name;
 use backup::{Activity, Repository};
 use control::backups::LABEL;
 use model::spec::Labels;
@@ -19,18 +21,32 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Containers;
-
+use super::directories::is_path;
 use crate::host::read_tail;
 
 const DUMP: &str = runtime::Volumes::DUMP;
 /// Attempts at a pause during which no container stops or starts.
 const PAUSES: usize = 3;
 
-/// A volume and its checkpoint. Threads that outlive a cancelled backup keep the next one waiting.
+/// The repositories for a piece of work, by their paths.
+pub type Repositories = BTreeMap<String, Repository>;
+
+pub(super) fn repository<'a>(all: &'a Repositories, path: &str) -> Result<&'a Repository> {
+    all.get(path)
+        .with_context(|| format!("the manager has sent no key for repository {path}"))
+}
+
+/// The name of the volume on this node, or the path of the directory.
+fn local_name(wanted: &VolumeToSave) -> &str {
+    wanted.source.as_deref().unwrap_or(&wanted.name)
+}
+
+/// A volume or a directory, and its checkpoint. Threads that outlive a cancelled backup keep the next one waiting.
 #[derive(Clone, Debug)]
 struct Source {
     wanted: VolumeToSave,
     directory: PathBuf,
+    labels: Labels,
     checkpoint: Staging,
     _lock: Arc<OwnedMutexGuard<()>>,
 }
@@ -67,7 +83,7 @@ impl Source {
         });
         receiver
             .await?
-            .with_context(|| format!("make a local checkpoint of volume {}", self.wanted.name))
+            .with_context(|| format!("make a local checkpoint of {}", self.wanted.name))
     }
 }
 
@@ -96,7 +112,7 @@ async fn check_empty(volume: &VolumeToSave, cluster: &str, repository: &Reposito
     });
     ensure!(
         !volume.had_data && last.is_none_or(|snapshot| snapshot.bytes == 0),
-        "volume {} is empty, and its last backup is not: restore that, or label its service {LABEL}=allow-empty",
+        "{} is empty, and its last backup is not: restore that, or label its service {LABEL}=allow-empty",
         volume.name
     );
     Ok(())
@@ -114,26 +130,31 @@ fn create_like(staging: &Staging, directory: &Path, labels: Labels) -> Result<()
 }
 
 impl Containers {
-    /// Backs up volumes that this node owns, as of one moment.
+    /// Backs up data of this node, as of one moment.
     pub async fn back_up(
         &self,
         request: &NodeBackup,
         volumes: &[VolumeToSave],
-        repository: &Repository,
+        repositories: &Repositories,
         activity: &Activity,
     ) -> Result<Vec<BackupSnapshot>> {
         let lock = Arc::new(self.0.checkpoints.clone().lock_owned().await);
         let mut sources = Vec::new();
         for volume in volumes.iter().cloned() {
-            match self.check_source(&volume.name).await {
+            match self.check_source(&volume).await {
                 // A command has removed it. Lost files are another error.
                 Err(error) if matches!(error.downcast_ref(), Some(VolumeError::NotFound(_))) => {
                     continue;
                 }
                 checked => checked?,
             }
-            let (containers, lock) = (self.clone(), lock.clone());
-            sources.extend(spawn_blocking(move || containers.source(volume, lock)).await??);
+            let (containers, lock, location) = (
+                self.clone(),
+                lock.clone(),
+                request.repository.location.clone(),
+            );
+            sources
+                .extend(spawn_blocking(move || containers.source(volume, &location, lock)).await??);
         }
         // Files that a dump refers to are in the later checkpoint.
         let mut dumps = Vec::new();
@@ -157,6 +178,7 @@ impl Containers {
             bytes: 0,
             pause_ms: pause.as_millis().try_into()?,
             volumes: sources.len() as u64,
+            repository: String::new(),
         };
         let describe = |source: &Source, Totals { files, bytes }, is_dump| BackupSnapshot {
             name: source.wanted.name.clone(),
@@ -165,17 +187,18 @@ impl Containers {
             bytes,
             ..moment.clone()
         };
+        let repository = |source: &Source| repository(repositories, &source.wanted.repository);
         for (source, _) in sources
             .iter()
             .zip(&totals)
             .filter(|(_, totals)| totals.bytes == 0)
         {
-            check_empty(&source.wanted, &request.cluster, repository).await?;
+            check_empty(&source.wanted, &request.cluster, repository(source)?).await?;
         }
         let mut snapshots = Vec::new();
         for (source, totals) in sources.iter().zip(totals) {
             snapshots.push(
-                repository
+                repository(source)?
                     .save(source.checkpoint.path(), describe(source, totals, false))
                     .await?,
             );
@@ -189,7 +212,7 @@ impl Containers {
                 bytes: dump.bytes,
             };
             snapshots.push(
-                repository
+                repository(source)?
                     .save(dump.staging.path(), describe(source, totals, true))
                     .await?,
             );
@@ -197,8 +220,37 @@ impl Containers {
         Ok(snapshots)
     }
 
-    /// Makes sure that a volume's files are its data.
-    async fn check_source(&self, name: &str) -> Result<()> {
+    /// Makes sure that the files are the data.
+    async fn check_source(&self, wanted: &VolumeToSave) -> Result<()> {
+        let name = local_name(wanted);
+        if is_path(name) {
+            let exists = tokio::fs::try_exists(name)
+                .await
+                .with_context(|| format!("look at {name}"))?;
+            // The backup of that volume has the files.
+            let is_in_volume = self.0.volumes.name_at(name.as_ref()).is_some();
+            ensure!(
+                !is_in_volume && (exists || !wanted.may_be_missing),
+                VolumeError::NotFound(name.to_owned())
+            );
+            ensure!(
+                exists,
+                "directory {name} is missing: check that its disk is mounted, or restore it"
+            );
+            return Ok(());
+        }
+        if wanted.source.is_none() {
+            self.check_ownership(name).await?;
+        }
+        let volume = self.0.volumes.find(name)?;
+        ensure!(
+            volume.settings.options.is_empty() || mounts::is_mounted(&volume.directory)?,
+            "the device of volume {name} is mounted only while a task runs"
+        );
+        Ok(())
+    }
+
+    async fn check_ownership(&self, name: &str) -> Result<()> {
         // The assignment may be a moment behind the manager's request.
         for _ in (0..50).take_while(|_| {
             self.owned_volume(name)
@@ -210,26 +262,34 @@ impl Containers {
             .with_context(|| format!("volume {name} has left this node"))?;
         self.check_owned_volume(name).await?;
         self.check_adopted(name)?;
-        self.0.volumes.check_loaded(name)?;
-        let volume = self.0.volumes.find(name)?;
-        ensure!(
-            volume.settings.options.is_empty() || mounts::is_mounted(&volume.directory)?,
-            "the device of volume {name} is mounted only while a task runs"
-        );
-        Ok(())
+        Ok(self.0.volumes.check_loaded(name)?)
     }
 
-    /// `None` if the volume's own label leaves it out.
+    /// `None` if the volume's own label leaves it out. `location` is that of the repositories.
     fn source(
         &self,
         mut wanted: VolumeToSave,
+        location: &str,
         lock: Arc<OwnedMutexGuard<()>>,
     ) -> Result<Option<Source>> {
-        let runtime::Volume {
-            directory,
-            settings,
-            ..
-        } = self.0.volumes.find(&wanted.name)?;
+        let name = local_name(&wanted).to_owned();
+        let (directory, settings) = if is_path(&name) {
+            let directory = fs::canonicalize(&name)?;
+            for (inner, content) in [
+                (&*self.0.directory, "netd's own files"),
+                (location.as_ref(), "the backups"),
+            ] {
+                ensure!(
+                    !fs::canonicalize(inner)
+                        .is_ok_and(|real| inner.is_absolute() && real.starts_with(&directory)),
+                    "directory {name} has {content}, so each backup would have the one before: mount less, or label its service {LABEL}=false"
+                );
+            }
+            (directory, VolumeSettings::default())
+        } else {
+            let volume = self.0.volumes.find(&name)?;
+            (volume.directory, volume.settings)
+        };
         if settings.labels.get(LABEL).is_some_and(|it| it == "false")
             && wanted.label.as_deref() != Some("true")
         {
@@ -241,7 +301,7 @@ impl Containers {
             .or_else(|| settings.labels.get(LABEL).cloned());
         if wanted
             .dump
-            .take_if(|_| self.has_standalone_writer(&wanted.name))
+            .take_if(|_| self.has_standalone_writer(&name))
             .is_some()
         {
             tracing::warn!(
@@ -249,30 +309,33 @@ impl Containers {
                 "a container writes it too, so no dump is made"
             );
         }
-        let checkpoint = self.0.volumes.checkpoint(&wanted.name);
+        let checkpoint = self.0.volumes.checkpoint(&file_name(&name));
         // In 0.10.0, a checkpoint had a dump in place of the files.
-        if checkpoint.path().join(DUMP).exists() {
+        if checkpoint.path().join(DUMP).exists()
+            || checkpoint.data().is_file() && directory.is_dir()
+        {
             mounts::remove_tree(checkpoint.path())?;
         }
-        create_like(&checkpoint, &directory, settings.labels)?;
+        if !checkpoint.data().is_file() {
+            create_like(&checkpoint, &directory, settings.labels.clone())?;
+        }
         Ok(Some(Source {
             wanted,
             directory,
+            labels: settings.labels,
             checkpoint,
             _lock: lock,
         }))
     }
 
     async fn dump(&self, source: &Source, command: &TaskCommand, limit: Duration) -> Result<Dump> {
-        let name = &source.wanted.name;
         // No volume has such a name.
-        let staging = self.0.volumes.checkpoint(&format!("{name}@dump"));
+        let staging = self
+            .0
+            .volumes
+            .checkpoint(&format!("{}@dump", file_name(local_name(&source.wanted))));
         let mut dump = Dump { staging, bytes: 0 };
-        create_like(
-            &dump.staging,
-            &source.directory,
-            self.0.volumes.find(name)?.settings.labels,
-        )?;
+        create_like(&dump.staging, &source.directory, source.labels.clone())?;
         let written = timeout(limit, self.write_output(command, &dump.staging)).await;
         dump.bytes = written
             .map_err(|_| anyhow!("it has not ended within {limit:?}: see --command-timeout"))??;
@@ -317,15 +380,25 @@ impl Containers {
                 source.refresh(Writers::Running).await?;
             }
             for source in sources {
-                let hold = self.hold_volume(&source.wanted.name).await?;
-                hold.ends_within(limit);
-                holds.push(hold);
-                self.check_source(&source.wanted.name).await?;
+                if !is_path(local_name(&source.wanted)) {
+                    let hold = self.hold_volume(local_name(&source.wanted)).await?;
+                    hold.ends_within(limit);
+                    holds.push(hold);
+                }
+                self.check_source(&source.wanted).await?;
             }
             let Ok(result) = timeout(limit, self.while_paused(sources)).await else {
                 bail!("the checkpoint needs a longer pause than {limit:?}: see --max-pause");
             };
             if let Some(done) = result? {
+                // Nothing holds a directory, so it may have been removed during the pass.
+                for source in sources {
+                    ensure!(
+                        source.directory.exists(),
+                        "{} has vanished during its backup",
+                        local_name(&source.wanted)
+                    );
+                }
                 return Ok(done);
             }
         }
@@ -336,7 +409,7 @@ impl Containers {
     async fn while_paused(&self, sources: &[Source]) -> Result<Option<(Vec<Totals>, Duration)>> {
         let (start, mut users, mut pauses) = (Instant::now(), Vec::new(), Vec::new());
         for source in sources {
-            let (processes, paused) = self.pause_users(&source.wanted.name).await?;
+            let (processes, paused) = self.pause_users(local_name(&source.wanted)).await?;
             users.extend(processes);
             pauses.push(paused);
         }
@@ -350,7 +423,7 @@ impl Containers {
         for source in sources {
             totals.push(source.refresh(Writers::Paused).await);
             users.extend(
-                self.running_users(&source.wanted.name)
+                self.running_users(local_name(&source.wanted))
                     .await?
                     .into_iter()
                     .map(|(_, it)| it),
@@ -367,14 +440,27 @@ impl Containers {
         Ok(Some((totals.into_iter().collect::<Result<_>>()?, pause)))
     }
 
-    /// Removes the checkpoints of all but those `owned` volumes that are backed up, unless a backup runs.
-    pub fn prune_checkpoints(&self, owned: &[&Arc<control::Volume>]) {
+    /// Removes the checkpoints of all but the data that is backed up here, unless a backup runs.
+    pub fn prune_checkpoints(&self) {
+        let assignment = self.0.assigned.get();
+        let node = assignment.all::<control::Node>().next().map(|node| node.id);
+        let owned = assignment
+            .all::<control::Volume>()
+            .filter(|volume| volume.owner == node);
+        let all = owned.map(|volume| (&volume.name, &volume.backup));
+        let all = all.chain(
+            assignment
+                .all::<control::NodeData>()
+                .map(|data| (&data.source, &data.backup)),
+        );
+        let wanted = BTreeSet::from_iter(
+            all.filter(|(_, record)| record.requested > 0 && !record.is_excluded)
+                .map(|(name, _)| file_name(name)),
+        );
         if let Ok(_lock) = self.0.checkpoints.try_lock() {
-            self.0.volumes.keep_checkpoints(|name| {
-                owned
-                    .iter()
-                    .any(|it| it.name == name && it.backup.requested > 0 && !it.backup.is_excluded)
-            });
+            self.0
+                .volumes
+                .keep_checkpoints(|name| wanted.contains(name));
         }
     }
 }

@@ -7,16 +7,21 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use api::BackupSnapshot;
 use backup::checkpoint::Totals;
+use backup::layout::file_name;
 use backup::{Activity, Repository, RepositoryError};
 use control::{Service, Task};
 use model::ServiceName;
 use runtime::{Hold, Staging, VolumeError, VolumeSettings, Volumes};
+use tokio::sync::RwLockWriteGuard;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use super::Containers;
 use super::archive::Replacement;
+use super::backup::{Repositories, repository};
+use super::directories::{NewDirectory, is_path};
 use crate::host::lock;
+use crate::worker::directories::REPLACING;
 
 /// Time in which the end of a restore reaches this node from its manager.
 const RELEASE: Duration = Duration::from_secs(5);
@@ -27,7 +32,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub struct Restore {
     volumes: Vec<(String, BackupSnapshot)>,
     /// From the end of the fetch to the installation.
-    fetched: Mutex<Option<(Vec<Replacement>, Vec<Hold>)>>,
+    fetched: Mutex<Option<Fetched>>,
+}
+
+/// New files, and the guards that keep containers from starting with the present ones.
+#[derive(Debug, Default)]
+struct Fetched {
+    volumes: Vec<Replacement>,
+    holds: Vec<Hold>,
+    directories: Vec<NewDirectory>,
+    replacing: Option<RwLockWriteGuard<'static, ()>>,
 }
 
 impl Containers {
@@ -35,7 +49,7 @@ impl Containers {
     pub async fn fetch_backups(
         &self,
         volumes: &[(String, BackupSnapshot)],
-        repository: &Repository,
+        repositories: &Repositories,
         activity: &Activity,
     ) -> Result<Arc<Restore>> {
         let start = Instant::now();
@@ -45,10 +59,23 @@ impl Containers {
                 result => break result?,
             }
         };
-        let mut all = Vec::new();
+        let mut fetched = Fetched::default();
         for (name, snapshot) in volumes {
-            all.push(self.fetch(name, snapshot, repository).await?);
+            let repository = repository(repositories, &snapshot.repository)?;
+            if is_path(name) {
+                let source = name.clone();
+                let new = spawn_blocking(move || NewDirectory::stage(&source)).await??;
+                fetch_into(&new.staging, snapshot, repository).await?;
+                let staging = new.staging.clone();
+                self.blocking(move |_| staging.sync()).await?;
+                fetched.directories.push(new);
+            } else {
+                fetched
+                    .volumes
+                    .push(self.fetch(name, snapshot, repository).await?);
+            }
         }
+        let all = Vec::from_iter(volumes.iter().map(|(name, _)| name));
         loop {
             if let Some(job) = self.running_job(&all).await? {
                 let text = format!("waiting for the end of job {job}");
@@ -58,9 +85,19 @@ impl Containers {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
-            let holds = Replacement::hold_all(&all).await?;
+            // A task that starts has this lock while it waits for a volume.
+            let replacing = if fetched.directories.is_empty() {
+                None
+            } else {
+                Some(REPLACING.write().await)
+            };
+            let holds = Replacement::hold_all(&fetched.volumes).await?;
             if self.running_job(&all).await?.is_none() {
-                *lock(&restore.fetched) = Some((all, holds));
+                *lock(&restore.fetched) = Some(Fetched {
+                    holds,
+                    replacing,
+                    ..fetched
+                });
                 return Ok(restore);
             }
         }
@@ -72,11 +109,48 @@ impl Containers {
             .iter()
             .filter_map(Weak::upgrade)
             .find(|it| it.volumes == volumes);
-        let (all, holds) = restore
+        let fetched = restore
             .and_then(|it| lock(&it.fetched).take())
             .context("the restore was interrupted before any change: repeat it")?;
         // It is completed without the manager: containers are stopped.
-        Ok(tokio::spawn(async move { Replacement::install(&all, holds).await }).await??)
+        tokio::spawn(self.clone().install(fetched)).await?
+    }
+
+    async fn install(self, fetched: Fetched) -> Result<()> {
+        let Fetched {
+            volumes,
+            holds,
+            directories,
+            replacing,
+        } = fetched;
+        let sources = Vec::from_iter(directories.iter().map(|new| new.source.clone()));
+        let stop_all = async || {
+            for source in &sources {
+                self.stop_users(source).await?;
+            }
+            anyhow::Ok(())
+        };
+        let installing = async {
+            stop_all().await?;
+            let install = |new: &NewDirectory| {
+                new.install()
+                    .with_context(|| format!("replace {}", new.source))
+            };
+            spawn_blocking(move || directories.iter().try_for_each(install)).await??;
+            // A standalone container may have been starting.
+            stop_all().await?;
+            anyhow::Ok(Replacement::install(&volumes, holds).await?)
+        };
+        let mut result = installing.await;
+        drop(replacing);
+        for source in &sources {
+            result = result.and(
+                self.start_stopped(&file_name(source))
+                    .await
+                    .map_err(Into::into),
+            );
+        }
+        result
     }
 
     fn begin_restore(&self, volumes: &[(String, BackupSnapshot)]) -> Result<Arc<Restore>> {
@@ -86,7 +160,7 @@ impl Containers {
             for (name, _) in volumes {
                 ensure!(
                     other.volumes.iter().all(|(it, _)| it != name),
-                    "another restore of volume {name} is running: wait for its end"
+                    "another restore of {name} is running: wait for its end"
                 );
             }
         }
@@ -111,20 +185,12 @@ impl Containers {
         );
         let replacement = self.stage_volume(name.to_owned()).await?;
         let staging = replacement.staging.clone();
-        tokio::select! {
-            fetched = repository.restore(snapshot, staging.path()) => fetched?,
-            full = until_full(&staging) => return Err(full.into()),
-        }
+        fetch_into(&staging, snapshot, repository).await?;
         let dump = staging.path().join(Volumes::DUMP);
-        let content = if snapshot.is_dump {
-            dump.clone()
-        } else {
-            staging.data()
-        };
-        let Totals { files, bytes } = spawn_blocking(move || Totals::of(&content)).await??;
         ensure!(
-            (files, bytes) == (snapshot.files, snapshot.bytes),
-            RepositoryError::Incomplete(snapshot.id.clone())
+            staging.data().is_dir(),
+            "backup {} is that of a single file, which no volume can be: fetch it with restic",
+            snapshot.id
         );
         if name != snapshot.name {
             staging.create(&VolumeSettings::default())?;
@@ -145,11 +211,11 @@ impl Containers {
     /// A job would start over after a stop.
     pub(super) async fn running_job(
         &self,
-        volumes: &[Replacement],
+        sources: &[&String],
     ) -> Result<Option<ServiceName>, VolumeError> {
         let mut users = Vec::new();
-        for it in volumes {
-            users.extend(self.running_users(&it.name).await?);
+        for source in sources {
+            users.extend(self.running_users(source).await?);
         }
         let assignment = self.0.assigned.get();
         let mut services = users.iter().filter_map(|(it, _)| {
@@ -159,6 +225,29 @@ impl Containers {
             .find(|it| it.spec.mode.is_job())
             .map(|it| it.spec.name.clone()))
     }
+}
+
+/// Fetches a backup, and makes sure that it is complete.
+async fn fetch_into(
+    staging: &Staging,
+    snapshot: &BackupSnapshot,
+    repository: &Repository,
+) -> Result<()> {
+    tokio::select! {
+        fetched = repository.restore(snapshot, staging.path()) => fetched?,
+        full = until_full(staging) => return Err(full.into()),
+    }
+    let content = if snapshot.is_dump {
+        staging.path().join(Volumes::DUMP)
+    } else {
+        staging.data()
+    };
+    let Totals { files, bytes } = spawn_blocking(move || Totals::of(&content)).await??;
+    ensure!(
+        (files, bytes) == (snapshot.files, snapshot.bytes),
+        RepositoryError::Incomplete(snapshot.id.clone())
+    );
+    Ok(())
 }
 
 async fn until_full(staging: &Staging) -> VolumeError {

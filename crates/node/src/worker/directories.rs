@@ -28,6 +28,15 @@ const SHARED_FILE_SYSTEMS: [rustix::fs::FsWord; 15] = [
     0x2003_0528, // OrangeFS
 ];
 
+/// A restore writes while it replaces a directory, and a task of a tied service reads while it starts. Otherwise the task could go
+/// on with the replaced files.
+pub(crate) static REPLACING: tokio::sync::RwLock<()> = tokio::sync::RwLock::const_new(());
+
+/// Whether a path is below a directory of the system.
+pub(crate) fn is_of_system(path: &Path) -> bool {
+    OF_SYSTEM.iter().any(|top| path.starts_with(top))
+}
+
 fn source(mount: &Mount) -> Option<&Path> {
     match &mount.source {
         Source::Bind { path, .. } => Some(Path::new(path)),
@@ -75,7 +84,6 @@ pub(super) fn written(process: &Process, stated: &Process) -> Vec<(PathBuf, Stri
 
 /// Whether a path is a directory whose files only this node has. This blocks.
 pub(super) fn is_own(path: &Path) -> bool {
-    let is_of_system = |path: &Path| OF_SYSTEM.iter().any(|top| path.starts_with(top));
     // `/var/run` is a link.
     let is_data = !is_of_system(path)
         && fs::canonicalize(path).is_ok_and(|real| real.is_dir() && !is_of_system(&real));

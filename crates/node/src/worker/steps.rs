@@ -184,6 +184,10 @@ impl Steps for TaskSteps {
         let (id, container) = (self.id, files.process.container.clone());
         spawn_blocking(move || open_volumes(&volumes, &assignment, (id, container.as_deref())))
             .await??;
+        let _starting = match self.service() {
+            Some(service) if !service.ties.is_empty() => Some(directories::REPLACING.read().await),
+            Some(_) | None => None,
+        };
         let running = self
             .host
             .executor

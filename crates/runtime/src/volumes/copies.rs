@@ -87,6 +87,12 @@ pub(crate) fn await_release(data: &Path) -> Result<(), VolumeError> {
 pub struct Staging(PathBuf);
 
 impl Staging {
+    /// One outside the directory of volumes, on the file system of the directory that it is to replace.
+    #[must_use]
+    pub const fn at(path: PathBuf) -> Self {
+        Self(path)
+    }
+
     /// The directory with [`Self::data`] and the settings.
     #[must_use]
     pub fn path(&self) -> &Path {
@@ -412,9 +418,13 @@ impl Volumes {
     /// Whether an import or a recovery has replaced these files. No other copy has them.
     #[must_use]
     pub fn is_replaced(&self, name: &str) -> bool {
-        let number = name.rsplit_once(OLD).filter(|(_, it)| it.len() == 6);
-        number.is_some_and(|(_, it)| u32::from_str_radix(it, 16).is_ok())
-            && !self.0.join(name).join(MOVED).exists()
+        is_old(name) && !self.0.join(name).join(MOVED).exists()
+    }
+
+    /// Whether these are the earlier files of another volume.
+    #[must_use]
+    pub fn is_set_aside(name: &str) -> bool {
+        is_old(name.trim_end_matches(PARTIAL))
     }
 
     /// The copies that moves have left behind, but for the newest one of each volume.
@@ -520,6 +530,11 @@ impl Volumes {
         );
         remove_marker(&self.0.join(old))
     }
+}
+
+fn is_old(name: &str) -> bool {
+    let number = name.rsplit_once(OLD).map(|(_, number)| number);
+    number.is_some_and(|number| number.len() == 6 && u32::from_str_radix(number, 16).is_ok())
 }
 
 fn remove_file(path: &Path) -> io::Result<()> {

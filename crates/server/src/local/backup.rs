@@ -5,6 +5,8 @@ use std::io::{Read as _, Seek as _};
 use std::time::Duration;
 
 use api::{BackupEvent, BackupOutcome, BackupStep, Exec, Feed, NodeBackup, Output, TaskCommand};
+use backup::layout::SHARED;
+use node::containers::Repositories;
 use tokio::time::timeout;
 
 use crate::backup::{as_lease, failed, open};
@@ -20,26 +22,35 @@ pub(crate) async fn serve(
 ) -> Result<Feed<BackupEvent>, Refusal> {
     let (agent, request) = (agent.clone(), request.clone());
     Ok(as_lease(|activity| async move {
-        let (repository, mut outcome) = (
-            open(&agent, &request.repository, &activity)?,
-            BackupOutcome::default(),
-        );
+        let (mut repositories, mut outcome) = (Repositories::new(), BackupOutcome::default());
+        let shared = (!request.repository.password.0.is_empty()).then_some((SHARED, None));
+        for (path, key) in request
+            .keys
+            .iter()
+            .map(|(path, key)| (path.as_str(), Some(key)))
+            .chain(shared)
+        {
+            repositories.insert(
+                path.to_owned(),
+                open(&agent, &request.repository, (path, key), &activity)?,
+            );
+        }
         match &request.step {
             BackupStep::Save(volumes) => {
                 outcome.snapshots = agent
                     .containers
-                    .back_up(&request, volumes, &repository, &activity)
+                    .back_up(&request, volumes, &repositories, &activity)
                     .await
                     .map_err(failed)?;
             }
             BackupStep::Fetch(volumes) => {
                 let fetching = agent
                     .containers
-                    .fetch_backups(volumes, &repository, &activity);
+                    .fetch_backups(volumes, &repositories, &activity);
                 return Ok((outcome, Some(fetching.await.map_err(failed)?)));
             }
             BackupStep::Install(volumes) => {
-                for (name, _) in volumes {
+                for (name, _) in volumes.iter().filter(|(name, _)| !name.starts_with('/')) {
                     volume::check_restart(&agent, name).await?;
                 }
                 activity.send_replace("replacing the files".to_owned());
@@ -48,6 +59,9 @@ pub(crate) async fn serve(
                     .install_backups(volumes)
                     .await
                     .map_err(failed)?;
+            }
+            BackupStep::Survey(paths) => {
+                outcome.survey = Some(agent.containers.survey(paths).await?)
             }
             BackupStep::Load(volume, command) => {
                 activity.send_replace(format!("loading the dump of {volume}"));

@@ -1,10 +1,15 @@
 //! The settings of backups, and requests that read the repository.
 
+mod choice;
 pub(crate) mod driver;
 mod load;
+mod recovery;
+mod repositories;
 pub(crate) mod restore;
 mod session;
+pub(crate) mod state;
 pub(crate) mod status;
+mod survey;
 
 use std::time::Duration;
 
@@ -12,6 +17,7 @@ use api::{
     BackupEvent, BackupItem, BackupOutcome, BackupSnapshot, BackupSpec, BackupStatus, Feed,
     VolumeNames,
 };
+use backup::layout::{SHARED, STATE};
 use backup::{Activity, RepositoryError};
 use control::backups::Subject;
 use control::{BackupSettings, Draft, Schedule, Secret, State, command};
@@ -46,14 +52,21 @@ pub(crate) async fn enable(agent: &ThisNode, spec: &BackupSpec) -> Result<Backup
         schedule.clone(),
     )
     .map_err(raft::NotDone::from)?;
-    let repository = open(
-        agent,
-        &session::access(&state, &settings),
-        &Activity::default(),
-    )?;
+    let access = session::access(&state, &settings);
     // A missing mount must not get an empty repository in place of the known one.
-    let is_known =
-        last_enabled(&state).is_some_and(|it| it.settings.repository == settings.repository);
+    let known =
+        last_enabled(&state).filter(|known| known.settings.repository == settings.repository);
+    if spec.change_password {
+        let is_new = known.is_some_and(|known| known.settings.password != settings.password);
+        if !is_new || !state.has_format_10() {
+            return Err(Refusal::Unusable(
+                "--change-password needs another --password-secret for the present location, and 0.11.0 on all nodes".to_owned(),
+            ));
+        }
+        let mut session = BackupSession::new(agent, state.clone(), Activity::default())?;
+        session.backups.settings.credentials = settings.credentials;
+        session.change_password(&access.password).await?;
+    }
     // The schedule can be changed while the repository is down.
     let has_access = [
         &spec.repository,
@@ -61,18 +74,36 @@ pub(crate) async fn enable(agent: &ThisNode, spec: &BackupSpec) -> Result<Backup
         &spec.credentials_secret,
     ]
     .iter()
-    .any(|it| it.is_some());
-    settings.repository_id = if let Some(known) = state.backups().filter(|_| !has_access) {
-        known.settings.repository_id.clone()
-    } else if is_known {
-        repository.id().await?
-    } else {
-        repository.open_or_create().await?
+    .any(|name| name.is_some());
+    settings.repository_id = match known {
+        Some(known) if known.is_enabled && !has_access => known.settings.repository_id.clone(),
+        Some(known) => {
+            repositories::known_id(agent, &access).await?;
+            known.settings.repository_id.clone()
+        }
+        None => create(agent, &state, &access).await?,
     };
     manager
         .command(|draft| command::enable_backups(draft, settings.clone(), schedule.clone()))
         .await?;
     status::show(agent).await
+}
+
+/// Returns the identifier of a new location, after creating its first repository if it has none.
+async fn create(
+    agent: &ThisNode,
+    state: &State,
+    access: &api::RepositoryAccess,
+) -> Result<String, Refusal> {
+    let repository = |path| open(agent, access, (path, None), &Activity::default());
+    if !state.has_format_10() {
+        return Ok(repository(SHARED)?.open_or_create().await?);
+    }
+    // A mistyped password must not hide the backups of format 9.
+    match repository(SHARED)?.id().await {
+        Ok(_) | Err(RepositoryError::Missing(_)) => Ok(repository(STATE)?.open_or_create().await?),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Also if they are disabled now: defaults in their place could remove backups.
@@ -144,10 +175,31 @@ pub(crate) async fn start(
     names: &VolumeNames,
 ) -> Result<Vec<BackupItem>, Refusal> {
     let manager = agent.manager()?;
-    manager.latest().await?;
+    let state = manager.latest().await?;
+    let is_known = |name: &String| Subject::named(&state, name).is_some();
+    let mut surveyed = None;
+    if state.backups().is_some()
+        && state.has_format_10()
+        && (names.names.is_empty() || !names.names.iter().all(is_known))
+    {
+        let session = BackupSession::new(agent, state, Activity::default())?;
+        surveyed = Some(
+            survey::run(&session)
+                .await?
+                .1
+                .map_err(|error| error.to_string()),
+        );
+    }
     let requesting = manager.command(|draft| {
-        let subjects =
+        let mut subjects =
             std::collections::BTreeSet::from_iter(command::request_backups(draft, &names.names)?);
+        if let Some(result) = &surveyed {
+            let now = draft.time();
+            Subject::Survey.change(draft, |record| {
+                record.answer(0, result.as_ref().copied().map_err(String::as_str), now)
+            });
+            subjects.insert(Subject::Survey);
+        }
         Ok(subjects
             .into_iter()
             .filter_map(|it| status::item(draft, it))
@@ -156,23 +208,83 @@ pub(crate) async fn start(
     Ok(requesting.await?)
 }
 
-pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<BackupSnapshot>, Refusal> {
-    Ok(BackupSession::latest(agent, Activity::default())
-        .await?
-        .repository()?
-        .snapshots()
-        .await?)
+pub(crate) async fn list(
+    agent: &ThisNode,
+    name: Option<String>,
+) -> Result<Vec<BackupSnapshot>, Refusal> {
+    let session = BackupSession::latest(agent, Activity::default()).await?;
+    let paths = name.as_deref().map_or_else(
+        || session.all_paths(),
+        |name| repositories::paths_for(name).collect(),
+    );
+    let mut all = session.list(paths).await?.complete()?;
+    all.retain(|snapshot| name.as_ref().is_none_or(|name| snapshot.name == *name));
+    Ok(all)
+}
+
+/// `netctl volume recover` for a directory or a node's copy of a volume: it goes on with the files that `node` has, or without any.
+pub(super) async fn keep_present(
+    agent: &ThisNode,
+    data: &control::NodeData,
+    node: Option<model::Id>,
+    is_empty: bool,
+) -> Result<api::cluster::Reference, Refusal> {
+    let node = node.ok_or_else(|| {
+        Refusal::Unusable(format!("name the node that has the files of {}", data.name))
+    })?;
+    let session = BackupSession::latest(agent, Activity::default()).await?;
+    let (state, source) = (&session.state, &data.source);
+    let host = state.node_name(node);
+    if host != data.node
+        && state
+            .node_named(&data.node)
+            .is_some_and(|own| !state.is_down(own))
+    {
+        return Err(Refusal::Busy(format!(
+            "{source} is on {}, which is up: to move a directory, see `netctl service update --force-data`",
+            data.node
+        )));
+    }
+    let found = survey::ask(
+        &session,
+        node,
+        Vec::from_iter(data.is_directory().then(|| source.clone())),
+    )
+    .await?;
+    let has_files = found.paths.get(source) == Some(&true)
+        || found
+            .volumes
+            .iter()
+            .any(|volume| volume.name == *source && volume.is_written);
+    if !has_files && !is_empty {
+        return Err(Refusal::Busy(format!(
+            "node {host} has no files of {source}: see `netctl node recover {}`, or use --empty",
+            data.node
+        )));
+    }
+    let settling = session.manager.command(|draft| {
+        control::backups::settle_on(draft, data.id, node, !has_files);
+        Ok(())
+    });
+    settling.await?;
+    Ok(super::reference(data.id))
 }
 
 pub(crate) async fn check(agent: &ThisNode, is_quick: bool) -> Result<Feed<BackupEvent>, Refusal> {
     let agent = agent.clone();
     Ok(as_feed(|activity| async move {
         let session = BackupSession::latest(&agent, activity).await?;
-        let snapshots = session.verified_snapshots().await?;
-        let damage = match session.repository()?.check(is_quick).await {
-            Err(error @ RepositoryError::Restic { .. }) => Some(error.to_string()),
-            checked => checked.map(|()| None)?,
-        };
+        let (listing, verified) = session.verify(session.all_paths()).await?;
+        verified?;
+        let mut damage = None;
+        for path in &listing.found {
+            match session.repository(path)?.check(is_quick).await {
+                Err(error @ RepositoryError::Restic { .. }) => {
+                    damage = damage.or(Some(format!("{path}: {error}")))
+                }
+                checked => checked?,
+            }
+        }
         // A quick check does not see all damage that a full one has found.
         if damage.is_some() || !is_quick {
             session
@@ -183,8 +295,8 @@ pub(crate) async fn check(agent: &ThisNode, is_quick: bool) -> Result<Feed<Backu
         }
         damage.map_or(
             Ok(BackupOutcome {
-                snapshots,
-                warnings: Vec::new(),
+                snapshots: listing.snapshots,
+                ..BackupOutcome::default()
             }),
             |it| Err(failed(it)),
         )

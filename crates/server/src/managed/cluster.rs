@@ -93,7 +93,18 @@ pub(crate) async fn join(agent: &Handle, wanted: &Joining) -> Result<Reference, 
 pub(crate) async fn back_up(agent: &ThisNode) -> Result<Backup, Refusal> {
     let manager = agent.manager()?;
     let backup = manager.back_up().await?;
-    let written = tokio::task::spawn_blocking(move || state_file::write(&backup)).await;
+    let written = tokio::task::spawn_blocking(move || {
+        let file = state_file::write(&backup)?;
+        match backup
+            .state()
+            .cluster()
+            .and_then(|cluster| cluster.trust.unlock.as_ref())
+        {
+            Some(key) => state_file::lock(file, key),
+            None => Ok(file),
+        }
+    })
+    .await;
     let written = written.map_err(|error| Refusal::Failed(error.to_string()))?;
     let data = written.map_err(|error| Refusal::Failed(error.to_string()))?;
     let data = Contents(data);
@@ -110,7 +121,7 @@ pub(super) async fn restore_with(
     wanted: &Restoring,
     source: Option<control::backups::RestoreSource>,
 ) -> Result<Accepted, Refusal> {
-    let before = state_file::read(&wanted.data.0);
+    let before = state_file::open(&wanted.data.0, wanted.unlock_key.as_deref());
     let before = before.map_err(|error| Refusal::Unusable(error.to_string()))?;
     let (used_addresses, mut warnings) = super::address::restore::in_use(&before.state).await;
     let (returned, more) = match before.state.takeover_journal() {
@@ -120,6 +131,16 @@ pub(super) async fn restore_with(
         None => (None, Vec::new()),
     };
     warnings.extend(more);
+    let tokens = Vec::from_iter(
+        before
+            .state
+            .all::<control::ApiToken>()
+            .map(|token| token.name.as_str()),
+    )
+    .join(", ");
+    if !tokens.is_empty() {
+        warnings.push(format!("no API token is restored, since it may have been revoked after the backup: create those that are still needed again ({tokens})"));
+    }
     let restoring = cluster::RestoreRequest {
         source,
         address: place(&wanted.place)?,

@@ -2,9 +2,22 @@
 //!
 //! White space does not count, so that a file may be formatted, or get other line endings. Backups of releases up to 0.8.0
 //! have no checksum, and those releases ignore it.
+//!
+//! With autolock, that JSON is encrypted by the unlock key, inside a file of format [`LOCKED`].
 
+use api::cluster::Contents;
+use control::ca::UnlockKey;
 use images::Digest;
-use raft::{Backup, BackupFormat, Committed, ForeignFormat};
+use raft::{Backup, BackupFormat, Committed, ForeignFormat, Key};
+use serde::{Deserialize, Serialize};
+
+const LOCKED: u32 = 2;
+
+#[derive(Serialize, Deserialize)]
+struct Locked {
+    format: u32,
+    encrypted: Contents,
+}
 
 /// Start of the last field. Within a JSON string the quotes would be escaped.
 const FIELD: &str = r#","checksum":""#;
@@ -22,6 +35,43 @@ pub(super) enum BadBackup {
         "this backup is damaged or was edited: use another copy, or delete its field `checksum` to restore it as it is"
     )]
     Changed,
+    #[error(
+        "this backup is encrypted: give the unlock key that its cluster had at the time with --unlock-key-file"
+    )]
+    NoKey,
+    #[error(
+        "the unlock key does not open this backup: it needs the key of its time, or is damaged"
+    )]
+    WrongKey,
+}
+
+/// Encrypts a file.
+pub(super) fn lock(file: Vec<u8>, key: &UnlockKey) -> serde_json::Result<Vec<u8>> {
+    serde_json::to_vec(&Locked {
+        format: LOCKED,
+        encrypted: Contents(Key::new(&key.0).seal(file)),
+    })
+}
+
+/// Reads a file that may be encrypted.
+pub(super) fn open(file: &[u8], key: Option<&str>) -> Result<Committed, BadBackup> {
+    let Ok(Locked {
+        format: LOCKED,
+        encrypted,
+    }) = serde_json::from_slice(file)
+    else {
+        return read(file);
+    };
+    let key: UnlockKey = key
+        .ok_or(BadBackup::NoKey)?
+        .trim()
+        .parse()
+        .map_err(|_| BadBackup::WrongKey)?;
+    read(
+        &Key::new(&key.0)
+            .unseal(&encrypted.0)
+            .ok_or(BadBackup::WrongKey)?,
+    )
 }
 
 pub(super) fn write(backup: &Backup) -> serde_json::Result<Vec<u8>> {
@@ -33,7 +83,7 @@ pub(super) fn write(backup: &Backup) -> serde_json::Result<Vec<u8>> {
     Ok(file)
 }
 
-pub(super) fn read(file: &[u8]) -> Result<Committed, BadBackup> {
+fn read(file: &[u8]) -> Result<Committed, BadBackup> {
     if let Ok(format) = serde_json::from_slice::<BackupFormat>(file) {
         format.check()?;
     }
@@ -81,6 +131,22 @@ mod tests {
         }
         let cut = read(&file.as_bytes()[..file.len() - 1]);
         assert!(matches!(cut, Err(BadBackup::Malformed(_))));
+    }
+
+    #[test]
+    fn only_the_unlock_key_opens_a_locked_file() {
+        let [key, other] = [1, 2].map(|byte| UnlockKey([byte; 32]));
+        let file = lock(write(&backup()).unwrap(), &key).unwrap();
+        assert!(!String::from_utf8_lossy(&file).contains("index"));
+        assert_eq!(
+            open(&file, Some(&format!("{key}\r\n"))).unwrap().index,
+            4711
+        );
+        assert!(matches!(open(&file, None), Err(BadBackup::NoKey)));
+        assert!(matches!(
+            open(&file, Some(&other.to_string())),
+            Err(BadBackup::WrongKey)
+        ));
     }
 
     #[test]

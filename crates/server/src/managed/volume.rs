@@ -303,6 +303,9 @@ pub(crate) async fn recover(
     let manager = agent.manager()?;
     let state = manager.latest().await?;
     let node = node.map(|it| find_node(&state, &it)).transpose()?;
+    if let Some(data) = state.named::<control::NodeData>(name) {
+        return super::backup::keep_present(agent, data, node, empty).await;
+    }
     if let Some(node) = node {
         check_recovery(agent, &state, (name, node), empty).await?;
     }

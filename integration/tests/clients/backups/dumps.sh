@@ -23,8 +23,8 @@ netctl backup restore dumped --dump >&2
 update dumped --label-add 'netd.backup.command=seq 100000'
 inside dumped sh -c 'echo row >/data/row'
 netctl backup now dumped >&2
-prints row restic dump --quiet --host dumped latest /_data/row
-prints 100000 count restic dump --quiet --host dumped/dump latest /dump
+prints row stored volumes/dumped dump --host dumped latest /_data/row
+prints 100000 count stored volumes/dumped dump --host dumped/dump latest /dump
 update dumped --label-add netd.backup.load=false --constraint-rm node.hostname==n3
 refuses 'is incomplete' netctl backup restore dumped --dump
 refuses 'dumped*incomplete' netctl backup status
@@ -48,6 +48,6 @@ netctl service create --name pair --label netd.writers=many --schedule manual --
 netctl service run pair >&2
 refuses 'several services mount it' netctl backup restore dumped --dump
 prints '*dumped: *' netctl backup now second
-prints 100000 count restic dump --quiet --host dumped latest /_data/loaded
+prints 100000 count stored volumes/dumped dump --host dumped latest /_data/loaded
 
 nothing_is_left

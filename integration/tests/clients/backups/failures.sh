@@ -58,12 +58,12 @@ has four
 daemon start n2
 eventually prints '*data.old-* on n2 may have newer files*' sh -c "$PROGRAMS/netctl --socket n1.sock doctor; true"
 
-truncate -s -1 "$(ls -S repository/data/*/* | head -n 1)"
+truncate -s -1 "$(ls -S repository/volumes/data/data/*/* | head -n 1)"
 refuses 'contains errors' netctl backup check
 refuses '(check)' netctl backup status
 netctl backup disable >&2
 netctl backup enable --detach >&2
 refuses 'repository is damaged' netctl backup now device
-seq 100 >"repository/snapshots/$(seq 100 | sha256sum | cut -c -64)"
+seq 100 >"repository/state/snapshots/$(seq 100 | sha256sum | cut -c -64)"
 refuses 'snapshot cannot be read' netctl backup ls
 nothing_is_left

@@ -10,6 +10,11 @@ enable_backups() {
         --keep-last 2 --keep-daily 0 --keep-weekly 0 --keep-monthly 0 --command-timeout 8s
 }
 
+# stored PATH ARGUMENT...: plain restic with the operator's password, on one repository.
+stored() {
+    restic --quiet --repo "$RESTIC_REPOSITORY/$1" "${@:2}"
+}
+
 start_db() {
     create db --constraint node.hostname==n2 --mount src=data,dst=/data --mount src=wal,dst=/wal web:1
     runs db 1

@@ -11,8 +11,8 @@ python3 -c "import os; os.setxattr('n2/volumes/data/_data/row', 'user.note', b'k
 prints '*data*no backup*' netctl doctor
 netctl service rm cache >/dev/null
 prints '*data: *paused for*' enable_backups
-prints '(state) data wal' sorted netctl backup ls --format '{{.Name}}'
-prints one restic dump --quiet --host data latest /_data/row
+prints '(images) (state) data wal' sorted netctl backup ls --format '{{.Name}}'
+prints one stored volumes/data dump --host data latest /_data/row
 refuses 'opens the repository' netctl secret rm password
 refuses 'password does not open' netctl backup enable --password-secret wrong
 
@@ -31,7 +31,7 @@ first=$(date -u +%FT%T.%NZ)
 write two
 netctl backup now data >&2
 write three
-netctl backup restore data wal --at "$first" >&2
+netctl backup restore data --at "$first" >&2
 has one
 prints '7:8 750' inside db stat -c '%u:%g %a' /data
 prints "b'kept'" python3 -c "import os; print(os.getxattr('n2/volumes/data/_data/row', 'user.note'))"
@@ -41,6 +41,8 @@ prints two cat n1/volumes/copy/_data/row
 refuses 'takes a new name' netctl backup restore wal --as copy
 netctl backup restore copy --node n1 --snapshot "$(netctl backup ls -q wal | head -n 1)" >&2
 prints one cat n1/volumes/copy/_data/row
+refuses 'not of one moment' netctl backup restore data --from wal
+prints '*keeps the present files of wal*' sh -c "$PROGRAMS/netctl --socket n1.sock backup restore data --from wal --only --dry-run 2>&1"
 
 # A restore waits for a job, keeps others out, and changes nothing if its client ends before the files are replaced.
 netctl service create --name job --schedule manual --image web:1 --mount src=data,dst=/data,readonly --mount type=bind,src="$PWD",dst=/lab \

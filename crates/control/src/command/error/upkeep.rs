@@ -23,6 +23,10 @@ pub enum UpkeepRefusal {
         value: String,
         known: &'static [&'static str],
     },
+    #[error("the label netd.backup.schedule: {0}")]
+    Schedule(crate::schedule::BadSchedule),
+    #[error("backups cover nothing named {0}: see the names in `netctl backup status`")]
+    Unknown(String),
     #[error("backups are not enabled: see `netctl backup enable --help`")]
     NoBackups,
     #[error("the label {0} is empty: give it a command, or remove it")]
@@ -33,14 +37,14 @@ pub enum UpkeepRefusal {
     NoHealth,
     #[error("job {0} is running, and another mode would end that run: wait, or scale it to 0")]
     ModeDuringRun(ServiceName),
-    #[error("the label netd.backup=false leaves volume {0} out of backups")]
+    #[error("the label netd.backup=false leaves {0} out of backups")]
     Excluded(String),
     #[error(
         "secret {0} opens the repository of backups: name another with `netctl backup enable`, or disable them"
     )]
     Secret(String),
     #[error(
-        "volume {0} awaits its restore from the present repository: wait, or see `netctl backup status`; to stop writing there, use `netctl backup enable --schedule manual`"
+        "{0} awaits its restore from the present repository: wait, or see `netctl backup status`; to stop writing there, use `netctl backup enable --schedule manual`"
     )]
     Awaited(String),
 }

@@ -39,6 +39,7 @@ impl FoundCopy {
 
 /// Replaces the names of a node's volumes.
 pub fn report_volume_names(draft: &mut Draft, node: Id, names: BTreeSet<String>) {
+    volumes::returns::note_report(draft, node);
     if names.is_empty() || draft.get::<Node>(node).is_none() {
         return draft.remove::<NodeVolumes>(node);
     }

@@ -2,6 +2,7 @@
 
 mod handovers;
 mod outages;
+mod restores;
 mod safety;
 
 use model::spec::{Availability, Mode, Source, UpdateOrder};
@@ -393,10 +394,14 @@ fn a_lost_volume_is_restored_where_replicas_can_use_it() {
     lab.agents.remove(&N1);
     lab.pass(60 * SECOND);
     let volume = lab.volume("data");
-    assert!(backups::dump_obstacle(&lab.state, &volume).is_some());
+    assert!(
+        backups::Subject::Volume(volume.id)
+            .dump_obstacle(&lab.state)
+            .is_some()
+    );
     assert!(backups::left_out(&lab.state, &volume, N2).eq(["web"]));
     assert_eq!(
-        backups::new_owner(&lab.state, &[volume], None),
+        backups::new_place(&lab.state, &[backups::Subject::Volume(volume.id)], None),
         Ok(Id::new(3))
     );
 }

@@ -1,22 +1,21 @@
 //! Does the work that `control::backups` asks for, while this manager is the leader, and records its results.
 
-use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use api::{BackupSnapshot, BackupStep, TaskCommand, VolumeToSave};
 use backup::{Activity, RepositoryError};
 use control::backups::{self, Subject, Work};
-use control::{LoadState, State, Volume};
+use control::{LoadState, State};
 use raft::Manager;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::warn;
 
+use super::repositories::path_of;
 use super::session::{BackupSession, good};
-use super::{load, restore};
+use super::{load, recovery, state, survey};
 use crate::ThisNode;
 use crate::backup::failed;
-use crate::managed::cluster;
 use crate::refusal::Refusal;
 
 /// Least time between two looks at the state, and the most while a request waits.
@@ -65,7 +64,11 @@ async fn lead(agent: &ThisNode, manager: &Manager) {
             running.push(work.clone());
             tasks.spawn(attempt(session, work));
         }
-        let is_waiting = first.is_some() && state.all::<Volume>().any(|it| it.backup.is_pending());
+        let is_waiting = first.is_some()
+            && backups::subjects(&state)
+                .iter()
+                .filter_map(|subject| subject.record(&state))
+                .any(control::BackupRecord::is_pending);
         drop(state);
         sleep(PAUSE).await;
         tokio::select! {
@@ -105,7 +108,7 @@ async fn attempt(session: BackupSession, work: Work) -> Work {
         {
             subjects
                 .iter()
-                .for_each(|it| answer(draft, &session.state, *it, &result));
+                .for_each(|it| answer(draft, &session.state, (&work, *it), &result));
         }
         Ok(())
     });
@@ -120,14 +123,14 @@ async fn attempt(session: BackupSession, work: Work) -> Work {
 fn answer(
     draft: &mut control::Draft,
     before: &State,
-    subject: Subject,
+    (work, subject): (&Work, Subject),
     result: &Result<Vec<BackupSnapshot>, String>,
 ) {
     let (now, requested) = (
         draft.time(),
         subject.record(before).map_or(0, |it| it.requested),
     );
-    let name = super::status::name(before, subject);
+    let name = subject.name(before);
     subject.change(draft, |record| {
         record.answer(
             requested,
@@ -136,13 +139,14 @@ fn answer(
         );
         if let Ok(snapshots) = result {
             let own = snapshots.iter().find(|it| it.name == name);
-            record.is_excluded = own.is_none() && matches!(subject, Subject::Volume(_));
-            if let Some(own) = own {
+            record.is_excluded =
+                own.is_none() && matches!(subject, Subject::Volume(_) | Subject::Data(_));
+            if let Some(own) = own.filter(|_| !matches!(work, Work::Restore(..))) {
                 record.set_last(good(own));
                 // The owner makes no backup while it has a dump to load.
                 if subject
                     .record(before)
-                    .is_some_and(|it| it.load == record.load && !it.awaits_restore)
+                    .is_some_and(|it| it.load == record.load)
                 {
                     record.load = LoadState::Done;
                 }
@@ -154,29 +158,48 @@ fn answer(
 async fn execute(session: &BackupSession, work: &Work) -> Result<Vec<BackupSnapshot>, Refusal> {
     let state = &session.state;
     match work {
-        Work::Save(node, volumes) => {
-            let step = BackupStep::Save(volumes.iter().map(|it| to_save(state, it)).collect());
+        Work::Save(node, subjects) => {
+            let has_failed = |subject: &&Subject| {
+                subject
+                    .record(state)
+                    .is_some_and(|record| record.failures > 0)
+            };
+            session
+                .doubt_keys(&Vec::from_iter(
+                    subjects
+                        .iter()
+                        .filter(has_failed)
+                        .map(|subject| path_of(state, *subject)),
+                ))
+                .await?;
+            let step = BackupStep::Save(
+                subjects
+                    .iter()
+                    .map(|subject| to_save(state, *subject))
+                    .collect(),
+            );
             let saved = session.ask(*node, step).await?;
             check_undamaged(session).map(|()| saved.snapshots)
         }
-        Work::Restore(node, volumes) => restore::lost(session, *node, volumes).await,
+        Work::Restore(node, subjects) => recovery::restore_awaited(session, *node, subjects).await,
+        Work::Survey => {
+            let (new, result) = survey::run(session).await?;
+            let requesting = session.manager.command(|draft| {
+                let mut wanted = Vec::from_iter(
+                    new.iter()
+                        .copied()
+                        .filter(|subject| subject.is_covered(draft)),
+                );
+                // A restore from nothing finds data by the managers' state.
+                wanted.extend((!wanted.is_empty()).then_some(Subject::State));
+                backups::request(draft, &wanted);
+                Ok(())
+            });
+            requesting.await?;
+            result.map(|()| Vec::new())
+        }
         Work::State => {
-            let (time, data) = (
-                SystemTime::now().into(),
-                cluster::back_up(&session.agent).await?.data.0,
-            );
-            let snapshot = BackupSnapshot {
-                id: String::new(),
-                name: BackupSnapshot::STATE.to_owned(),
-                cluster: session.cluster.clone(),
-                time,
-                is_dump: true,
-                files: 1,
-                bytes: data.len() as u64,
-                pause_ms: 0,
-                volumes: 1,
-            };
-            let saved = session.repository()?.save_state(&data, snapshot).await?;
+            let saved = state::save(session).await?;
             check_undamaged(session).map(|()| vec![saved])
         }
         Work::Retention => expire(session).await.map(|()| Vec::new()),
@@ -195,54 +218,84 @@ fn check_undamaged(session: &BackupSession) -> Result<(), Refusal> {
         .ok_or_else(|| failed(text))
 }
 
+/// Applies the retention to the repositories that still get backups. A fault of one does not keep it from the others.
 async fn expire(session: &BackupSession) -> Result<(), Refusal> {
     check_undamaged(session)?;
-    let (all, keep, repository) = (
-        session.verified_snapshots().await?,
-        session.backups.settings.keep,
-        session.repository()?,
+    let (state, subjects) = (&session.state, backups::subjects(&session.state));
+    let paths = std::collections::BTreeSet::from_iter(
+        subjects.iter().map(|subject| path_of(state, *subject)),
     );
-    let subjects = backups::subjects(&session.state);
-    let spared = Vec::from_iter(
-        subjects
+    let (listing, mut result) = session.verify(paths.clone()).await?;
+    let last = subjects
+        .iter()
+        .filter_map(|subject| Some(&*subject.record(state)?.last.as_ref()?.snapshot));
+    let spared =
+        Vec::from_iter(last.chain(session.backups.images.as_ref().map(|(_, id)| id.as_str())));
+    for path in listing.found.iter().filter(|path| paths.contains(*path)) {
+        let count = listing
+            .snapshots
             .iter()
-            .filter_map(|it| Some(&*it.record(&session.state)?.last.as_ref()?.snapshot)),
-    );
+            .filter(|snapshot| snapshot.repository == *path)
+            .count();
+        result = result.and(expire_in(session, path, count, &spared).await);
+    }
+    result
+}
+
+/// The same for one repository, which has `count` snapshots.
+async fn expire_in(
+    session: &BackupSession,
+    path: &str,
+    count: usize,
+    spared: &[&str],
+) -> Result<(), Refusal> {
+    let (repository, keep) = (session.repository(path)?, session.backups.settings.keep);
     let mut result = Ok(());
     // The last attempt may have left nothing to forget, and its fault would go unseen.
     if session.backups.retention.failures > 0 {
         result = repository.prune().await;
     }
-    if result.is_ok() && all.len() > keep[0] as usize {
-        result = repository.expire(&session.cluster, keep, &spared).await;
+    if result.is_ok() && count > keep[0] as usize {
+        result = repository.expire(&session.cluster, keep, spared).await;
     }
     if matches!(result, Err(RepositoryError::Restic { .. }))
         && let Err(RepositoryError::Restic { output, .. }) = repository.check(true).await
         && output.contains("contains errors")
     {
+        let error = format!("{path}: {output}");
         session
-            .record(&[Subject::Check], |it, now| it.answer(0, Err(&output), now))
+            .record(&[Subject::Check], |record, now| {
+                record.answer(0, Err(&error), now)
+            })
             .await?;
     }
-    Ok(result?)
+    result.map_err(|error| failed(format!("{path}: {error}")))
 }
 
-/// Without a task that could run its command, only a volume's files are backed up.
-fn to_save(state: &State, volume: &Arc<Volume>) -> VolumeToSave {
-    let label = backups::label(state, volume, backups::LABEL).map(|(it, _)| it);
-    let dump = backups::label(state, volume, backups::COMMAND)
-        .filter(|_| backups::dump_obstacle(state, volume).is_none());
+/// Without a task that could run its command, only the files are backed up.
+fn to_save(state: &State, subject: Subject) -> VolumeToSave {
+    let label = |name| subject.label(state, name).map(|(value, _)| value);
+    let dump = subject
+        .label(state, backups::COMMAND)
+        .filter(|_| subject.dump_obstacle(state).is_none());
+    let (data, had_data) = (
+        subject.data(state),
+        subject.record(state).is_some_and(|record| record.had_data),
+    );
     VolumeToSave {
-        name: volume.name.clone(),
-        label: label.filter(|it| *it != "false").map(str::to_owned),
-        had_data: volume.backup.had_data,
+        name: subject.name(state).to_owned(),
+        source: data.map(|data| data.source.clone()),
+        repository: path_of(state, subject),
+        may_be_missing: !had_data && data.is_some_and(|data| !data.has_files),
+        label: label(backups::LABEL)
+            .filter(|value| *value != "false")
+            .map(str::to_owned),
+        had_data,
         dump: dump.and_then(|(command, task)| {
             Some(TaskCommand {
                 task: task?.to_string(),
                 command: command.to_owned(),
-                load: backups::label(state, volume, backups::LOAD)
-                    .map(|it| it.0.to_owned())
-                    .unwrap_or_default(),
+                load: label(backups::LOAD).unwrap_or_default().to_owned(),
             })
         }),
     }

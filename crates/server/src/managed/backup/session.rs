@@ -1,15 +1,17 @@
-//! A manager's access to the repository and to nodes, for one piece of work.
+//! A manager's access to the repositories and to nodes, for one piece of work.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
 use api::cluster::Contents;
 use api::{
     BackupEvent, BackupOutcome, BackupSnapshot, BackupStep, Feed, NodeBackup, RepositoryAccess,
 };
+use backup::layout::SHARED;
 use backup::{Activity, Repository};
-use control::backups::{Subject, subjects};
+use control::backups::Subject;
 use control::command::UpkeepRefusal;
-use control::{BackupRecord, BackupSettings, Backups, GoodBackup, Secret, State, Time};
+use control::{BackupRecord, BackupSettings, Backups, Cluster, GoodBackup, Secret, State, Time};
 use model::Id;
 use raft::Manager;
 use tokio::time::timeout;
@@ -21,8 +23,6 @@ use crate::refusal::Refusal;
 
 /// A node reports its activity twice a second.
 const SILENCE: Duration = Duration::from_secs(30);
-const MISSING: &str =
-    "the repository lacks the last backup: if it is a directory, all nodes need the same one";
 
 #[derive(Clone, Debug)]
 pub(super) struct BackupSession {
@@ -61,37 +61,29 @@ impl BackupSession {
         })
     }
 
-    pub(super) fn repository(&self) -> Result<Repository, Refusal> {
-        open(
-            &self.agent,
-            &access(&self.state, &self.backups.settings),
-            &self.activity,
-        )
+    /// Opens a repository with the operator's password.
+    pub(super) fn repository(&self, path: &str) -> Result<Repository, Refusal> {
+        open(&self.agent, &self.access(), (path, None), &self.activity)
     }
 
-    /// All snapshots. A last backup that is not among them stops counting.
-    pub(super) async fn verified_snapshots(&self) -> Result<Vec<BackupSnapshot>, Refusal> {
-        let all = self.repository()?.snapshots().await?;
-        let (state, mut missing) = (self.manager.state(), subjects(&self.state));
-        missing.retain(|it| {
-            let [last, now] = [&self.state, &state].map(|state| {
-                it.record(state)
-                    .filter(|it| !it.awaits_restore)?
-                    .last
-                    .as_ref()
-            });
-            last == now && last.is_some_and(|last| all.iter().all(|it| it.id != last.snapshot))
+    pub(super) fn access(&self) -> RepositoryAccess {
+        access(&self.state, &self.backups.settings)
+    }
+
+    /// Changes the cluster's record of backups, unless they go to another location by now.
+    pub(super) async fn change(&self, change: impl Fn(&mut Backups)) -> Result<(), Refusal> {
+        let changing = self.manager.command(|draft| {
+            if let Some(id) = draft.cluster().map(|cluster| cluster.id) {
+                draft.change(id, |cluster: &mut Cluster| {
+                    let same = cluster.backups.iter_mut().filter(|backups| {
+                        backups.settings.repository_id == self.backups.settings.repository_id
+                    });
+                    same.for_each(|backups| change(backups));
+                });
+            }
+            Ok(())
         });
-        let void = |it: &mut BackupRecord, now| {
-            it.last = None;
-            it.answer(0, Err(MISSING), now);
-        };
-        self.record(&missing, void).await?;
-        if missing.is_empty() {
-            Ok(all)
-        } else {
-            Err(failed(format!("{MISSING}; see `netctl backup status`")))
-        }
+        Ok(changing.await?)
     }
 
     pub(super) async fn record(
@@ -109,6 +101,12 @@ impl BackupSession {
         Ok(changing.await?)
     }
 
+    pub(super) fn is_manager(&self, node: Id) -> bool {
+        self.state
+            .get::<control::Node>(node)
+            .is_some_and(|node| node.manager.is_some())
+    }
+
     /// Has a node take a step, and passes its activity on.
     pub(super) async fn ask(&self, node: Id, step: BackupStep) -> Result<BackupOutcome, Refusal> {
         Ok(self.lease(node, step).await?.0)
@@ -124,8 +122,32 @@ impl BackupSession {
         if self.state.is_down(node) {
             return Err(failed(format!("node {name} is down")));
         }
+        let paths = match &step {
+            BackupStep::Save(all) => {
+                Vec::from_iter(all.iter().map(|volume| volume.repository.as_str()))
+            }
+            BackupStep::Fetch(all) => {
+                Vec::from_iter(all.iter().map(|(_, snapshot)| snapshot.repository.as_str()))
+            }
+            BackupStep::Install(_) | BackupStep::Load(..) | BackupStep::Survey(_) => Vec::new(),
+        };
+        let mut keys = BTreeMap::new();
+        for path in std::collections::BTreeSet::from_iter(&paths)
+            .into_iter()
+            .filter(|path| **path != SHARED)
+        {
+            keys.insert((*path).to_owned(), self.node_key(path).await?);
+        }
+        let mut repository = self.access();
+        if self.backups.key_seed.is_some() && !(paths.contains(&SHARED) && self.is_manager(node)) {
+            repository.password = Contents::default();
+            if keys.is_empty() {
+                repository.credentials = Contents::default();
+            }
+        }
         let request = NodeBackup {
-            repository: access(&self.state, settings),
+            repository,
+            keys,
             cluster: self.cluster.clone(),
             max_pause_ms: millis(settings.max_pause),
             command_timeout_ms: millis(settings.command_timeout),

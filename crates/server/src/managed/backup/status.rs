@@ -1,13 +1,13 @@
 //! The state of backups, for lists, the doctor, the UI and metrics.
 
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use api::{BackupItem, BackupSnapshot, BackupSpec, BackupStatus, Finding, Verdict};
 use control::backups::{self, Subject};
-use control::{Backups, LoadState, Secret, State, Volume};
+use control::{BackupRecord, Backups, LoadState, Secret, State};
 use node::host::now;
 
+use super::repositories::path_of;
 use super::session::millis;
 use crate::ThisNode;
 use crate::managed::timestamp;
@@ -23,7 +23,8 @@ pub(crate) async fn show(agent: &ThisNode) -> Result<BackupStatus, Refusal> {
     Ok(BackupStatus {
         warnings: [
             backups::uncovered(&state),
-            backups::unused_commands(&state),
+            backups::unused_labels(&state),
+            Vec::from_iter(backups::exposed_password(&state)),
             backups::returned_copies(&state),
         ]
         .concat(),
@@ -61,6 +62,7 @@ fn spec(
     BackupSpec {
         repository: Some(settings.repository.clone()),
         password_secret: secret(settings.password),
+        change_password: false,
         credentials_secret: settings.credentials.and_then(secret),
         schedule: Some(schedule.expression.clone()),
         time_zone: Some(schedule.zone.clone()),
@@ -73,39 +75,52 @@ fn spec(
     }
 }
 
-pub(super) fn name(state: &State, subject: Subject) -> &str {
-    match subject {
-        Subject::Volume(id) => state.get::<Volume>(id).map_or("", |it| &it.name),
-        Subject::State => BackupSnapshot::STATE,
-        Subject::Retention => "(retention)",
-        Subject::Check => "(check)",
-    }
-}
-
 pub(crate) fn item(state: &State, subject: Subject) -> Option<BackupItem> {
+    let is_silent = [Subject::Check, Subject::Survey].contains(&subject);
     let record = subject
         .record(state)
-        .filter(|it| subject != Subject::Check || !it.error.is_empty())?;
-    let volume = if let Subject::Volume(id) = subject {
-        state.get::<Volume>(id)
-    } else {
-        None
-    };
-    let again = match volume {
-        Some(it) => format!("netctl backup now {}", it.name),
-        None if subject == Subject::Check => "netctl backup check".to_owned(),
-        None => "netctl backup now".to_owned(),
-    };
-    let (word, message, remedy) = match volume {
-        Some(it) if record.awaits_restore && record.is_excluded => (
+        .filter(|record| !is_silent || !record.error.is_empty())?;
+    let (word, message, remedy) = problem_of_files(state, subject, record)
+        .unwrap_or_else(|| progress(state, subject, record));
+    let last = record.last.as_ref();
+    Some(BackupItem {
+        name: subject.name(state).to_owned(),
+        node: subject.host(state),
+        repository: path_of(state, subject),
+        schedule: record
+            .schedule
+            .as_ref()
+            .map(|own| own.expression.clone())
+            .unwrap_or_default(),
+        state: word.to_owned(),
+        message,
+        remedy,
+        progress: record.progress.clone(),
+        last: last.map(|it| timestamp(it.time)),
+        bytes: last.map_or(0, |it| it.bytes),
+        pause_ms: last.map_or(0, |it| it.pause_ms),
+        requested: record.requested,
+        answered: record.answered,
+    })
+}
+
+/// The state of an item, its message, and the next command.
+type Assessment = (&'static str, String, String);
+
+/// The state of a volume or directory that gets no backups just now.
+fn problem_of_files(state: &State, subject: Subject, record: &BackupRecord) -> Option<Assessment> {
+    let (name, host) = (subject.name(state), subject.host(state));
+    Some(match subject.volume(state) {
+        _ if host.is_empty() => return None,
+        _ if record.awaits_restore && record.is_excluded => (
             "lost",
             "the repository has no backup of it".to_owned(),
-            format!("netctl volume recover {} NODE --empty", it.name),
+            format!("netctl volume recover {name} NODE --empty"),
         ),
-        Some(it) if record.awaits_restore => (
+        _ if record.awaits_restore => (
             "lost",
-            awaited(state, it),
-            format!("netctl volume recover {}", it.name),
+            awaited(state, subject, record),
+            format!("netctl node recover {host}"),
         ),
         Some(it) if record.load == LoadState::Due => (
             "incomplete",
@@ -128,7 +143,7 @@ pub(crate) fn item(state: &State, subject: Subject) -> Option<BackupItem> {
             },
             format!("netctl backup restore {}", it.name),
         ),
-        Some(it) if !backups::covers(state, it) => {
+        _ if !subject.is_covered(state) => {
             let is_new = record
                 .last
                 .as_ref()
@@ -137,9 +152,30 @@ pub(crate) fn item(state: &State, subject: Subject) -> Option<BackupItem> {
                 is_new.then(|| "the label netd.backup=false has ended its backups".to_owned());
             ("excluded", reason.unwrap_or_default(), String::new())
         }
-        _ if record.last.is_some() && state.backups().is_none() => {
-            ("disabled", String::new(), String::new())
+        None if subject.node(state).is_none() => (
+            "lost",
+            format!("node {host} is not in the cluster"),
+            format!("netctl node recover {host}"),
+        ),
+        Some(_) | None => return None,
+    })
+}
+
+fn progress(state: &State, subject: Subject, record: &BackupRecord) -> Assessment {
+    let again = match subject {
+        Subject::Volume(_) | Subject::Data(_) => {
+            format!("netctl backup now {}", subject.name(state))
         }
+        Subject::Check => "netctl backup check".to_owned(),
+        Subject::State | Subject::Survey | Subject::Retention => "netctl backup now".to_owned(),
+    };
+    let is_accepted = || {
+        subject
+            .label(state, backups::LABEL)
+            .is_some_and(|(value, _)| value == "allow-empty")
+    };
+    match &record.last {
+        Some(_) if state.backups().is_none() => ("disabled", String::new(), String::new()),
         _ if !record.error.is_empty() => ("failed", record.error.clone(), again),
         _ if record.is_overdue(now()) => (
             "overdue",
@@ -149,37 +185,19 @@ pub(crate) fn item(state: &State, subject: Subject) -> Option<BackupItem> {
         _ if !record.progress.is_empty() => ("running", record.progress.clone(), String::new()),
         _ if record.is_pending() => ("pending", String::new(), String::new()),
         _ if record.is_excluded => ("excluded", EXCLUDED_BY_NODE.to_owned(), String::new()),
-        _ if record.last.is_none() && subject != Subject::Retention => {
-            ("none", String::new(), String::new())
-        }
-        _ => ("ok", String::new(), String::new()),
-    };
-    let last = record.last.as_ref();
-    Some(BackupItem {
-        name: name(state, subject).to_owned(),
-        node: volume
-            .and_then(|it| it.owner)
-            .map(|it| state.node_name(it))
-            .unwrap_or_default(),
-        state: word.to_owned(),
-        message,
-        remedy,
-        progress: record.progress.clone(),
-        last: last.map(|it| timestamp(it.time)),
-        bytes: last.map_or(0, |it| it.bytes),
-        pause_ms: last.map_or(0, |it| it.pause_ms),
-        requested: record.requested,
-        answered: record.answered,
-    })
+        None if subject != Subject::Retention => ("none", String::new(), String::new()),
+        Some(last) if last.bytes == 0 && !is_accepted() => ("empty", String::new(), String::new()),
+        Some(_) | None => ("ok", String::new(), String::new()),
+    }
 }
 
-/// The state of a volume that a restored cluster has yet to get.
-fn awaited(state: &State, volume: &Arc<Volume>) -> String {
-    let known = [&volume.backup.progress, &volume.backup.error]
+/// The state of files that a restored cluster has yet to get.
+fn awaited(state: &State, subject: Subject, record: &BackupRecord) -> String {
+    let known = [&record.progress, &record.error]
         .into_iter()
-        .find(|it| !it.is_empty());
-    known.cloned().unwrap_or_else(|| match backups::new_owner(state, &backups::lost_group(state, volume), None) {
-        Ok(_) => "it is restored when a node with its owner's name joins, or a minute after the last join".to_owned(),
+        .find(|text| !text.is_empty());
+    known.cloned().unwrap_or_else(|| match backups::new_place(state, &backups::lost_together(state, subject), None) {
+        Ok(_) => "it is restored when a node with the name of its own joins, or a minute after the last join".to_owned(),
         Err(reason) => format!("it waits for a node for its tasks: {reason}"),
     })
 }
@@ -223,12 +241,12 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
             _ if it.state == "excluded" && !it.message.is_empty() => {
                 finding(it.name, Verdict::Warn, last, it.message)
             }
-            _ if !has_data || it.state == "excluded" => return None,
+            _ if !has_data || ["excluded", "empty"].contains(&&*it.state) => return None,
             Some(_) if it.state != "disabled" => finding(it.name, Verdict::Ok, last, String::new()),
             Some(_) | None => finding(it.name, Verdict::Warn, last, format!("see `{first}`")),
         })
     };
-    let advice = "keep them in a volume of a single task, or accept that with the label netd.backup=owned on the service";
+    let advice = "keep them in a local volume, or accept that with the label netd.backup=owned";
     let uncovered = status.spec.iter().flat_map(|_| backups::uncovered(state));
     let uncovered =
         uncovered.map(|it| finding(String::new(), Verdict::Warn, it, advice.to_owned()));
@@ -237,6 +255,14 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
         .into_iter()
         .filter_map(of_item)
         .chain(uncovered)
+        .chain(backups::exposed_password(state).map(|text| {
+            finding(
+                String::new(),
+                Verdict::Warn,
+                text,
+                "see the changelog of 0.11.0".to_owned(),
+            )
+        }))
         .chain(backups::returned_copies(state).into_iter().map(|it| {
             finding(
                 String::new(),

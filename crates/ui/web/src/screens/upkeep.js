@@ -48,9 +48,10 @@ function backups({ Spec, Next, Items, Warnings: warnings }) {
     ["Next", when(Next)],
   ];
   const none = html`<${Empty} command="netctl backup enable --repository LOCATION --password-secret SECRET">Backups are not enabled. To enable them:<//>`;
+  const rows = Items.filter((item) => item.State !== "empty");
   return html`<${Warnings} all=${warnings} />
     ${facts ? html`<${Facts} rows=${facts} />` : none}
-    ${Items.length > 0 && html`<${Table} rows=${Items} columns=${BACKUPS} id=${id} />`}`;
+    ${rows.length > 0 && html`<${Table} rows=${rows} columns=${BACKUPS} id=${id} />`}`;
 }
 
 /** @param {{name: string, canOperate: boolean}} props */
