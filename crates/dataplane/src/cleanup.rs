@@ -1,6 +1,8 @@
 //! Removes everything that netd created on this host, identified by name and by the record of
 //! settings alone. Errors are collected; none stops the cleanup.
 
+mod dockerd;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -12,6 +14,7 @@ use crate::kernel::netlink::{Kind, Link, Netlink};
 use crate::kernel::netns::Netns;
 use crate::kernel::{bpf, iptables, nft, sysctl};
 use crate::lock::{self, Lock};
+use crate::lower::settings::FORWARDING_V4;
 use crate::names::{self, LinkRole, Names};
 use crate::problem::{Problem, ProblemCode};
 use crate::record::{self, Record};
@@ -373,7 +376,13 @@ impl Cleaner<'_> {
             let Some(value) = value else {
                 continue;
             };
-            if self.record_removal(format!("sysctl {key} back to {value:?}")) {
+            if key == FORWARDING_V4 && value == "0" && dockerd::has_bridge() {
+                if self.record_removal(format!(
+                    "the record of sysctl {key}, which stays on for dockerd's containers"
+                )) {
+                    self.record_result(dockerd::close_forwarding());
+                }
+            } else if self.record_removal(format!("sysctl {key} back to {value:?}")) {
                 let restored = host::restore(&mut record, &key);
                 failed |= restored.is_err();
                 self.record_result(restored);

@@ -2,7 +2,7 @@
 //! supervisor when the runtime ended.
 
 use std::fs::{self, File};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -41,6 +41,8 @@ pub(crate) struct Running {
 #[derive(Debug)]
 struct Runtime {
     program: PathBuf,
+    /// The program as it was at the start. Only the same runtime can use the container, and its package may be removed meanwhile.
+    original: Option<File>,
     options: Vec<String>,
     limits: Limits,
     tuning: Vec<cgroup::Setting>,
@@ -69,6 +71,7 @@ impl Runtime {
     fn new(directory: &Path, task: &Task, container: &Container) -> Self {
         Self {
             program: container.runtime.clone(),
+            original: File::open(&container.runtime).ok(),
             options: container.options.clone(),
             limits: task.limits,
             tuning: task.tuning.clone(),
@@ -79,7 +82,14 @@ impl Runtime {
     }
 
     fn command(&self, verb: &str) -> Command {
-        let mut command = Command::new(&self.program);
+        let mut command = match self.original.as_ref().filter(|_| !self.program.exists()) {
+            Some(file) => Command::new(format!(
+                "/proc/{}/fd/{}",
+                std::process::id(),
+                file.as_raw_fd()
+            )),
+            None => Command::new(&self.program),
+        };
         let state = self.directory.join(STATE);
         command.args(&self.options).arg("--root").arg(state);
         command

@@ -9,6 +9,9 @@ use crate::kernel_state::Guard;
 
 pub(super) const CHAIN: &str = "guard";
 
+/// The names of dockerd's bridges. dockerd guards them itself only if it has turned forwarding on.
+const DOCKERS: [&str; 2] = ["docker*", "br-*"];
+
 pub(super) fn rules(guard: &Guard) -> Vec<Vec<Value>> {
     let family = |name: &str| matches("nfproto", "==", name);
     let accept = |conditions: Vec<Value>| {
@@ -27,6 +30,17 @@ pub(super) fn rules(guard: &Guard) -> Vec<Vec<Value>> {
         // One condition each, because nft prints sets in another form.
         let own = guard.bridges.iter();
         bridge.extend(own.map(|own| matches(name, "!=", own)));
+        if name == "oifname" {
+            for (key, values) in [
+                ("state", json!(["established", "related"])),
+                ("status", json!("dnat")),
+            ] {
+                let tracked =
+                    json!({"match": {"op": "in", "left": {"ct": {"key": key}}, "right": values}});
+                rules.push(accept([&bridge[..], &[tracked]].concat()));
+            }
+            bridge.extend(DOCKERS.map(|dockers| matches(name, "!=", dockers)));
+        }
         rules.push(accept(bridge));
     }
     // With br_netfilter, packets between ports of a bridge pass this chain as well.

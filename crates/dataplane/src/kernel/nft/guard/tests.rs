@@ -90,14 +90,19 @@ fn only_container_traffic_is_forwarded() {
         assert!(passes(&hosts[0], "10.2.0.2"), "without a guard");
         replace(&firewall(guard())).unwrap();
         assert!(!passes(&hosts[0], "10.2.0.2"));
-        assert!(passes(&hosts[0], "10.3.0.2") && passes(&hosts[2], "10.1.0.2"));
-        assert_eq!(dropped("netd-guard").unwrap(), Some(1));
+        assert!(passes(&hosts[2], "10.1.0.2"));
+        assert!(!passes(&hosts[0], "10.3.0.2"), "an unpublished port");
+        assert_eq!(dropped("netd-guard").unwrap(), Some(2));
+        run("nft add table ip other");
+        run("nft add chain ip other ports { type nat hook prerouting priority dstnat ; }");
+        run("nft add rule ip other ports ip daddr 10.1.0.1 dnat to 10.3.0.2");
+        assert!(passes(&hosts[0], "10.1.0.1"), "a published port");
         let own = Guard {
             bridges: ["docker0".to_owned()].into(),
             ..guard()
         };
         replace(&firewall(own)).unwrap();
-        assert!(!passes(&hosts[0], "10.3.0.2"), "a bridge of the node's own");
+        assert!(!passes(&hosts[0], "10.1.0.1"), "a bridge of the node's own");
         let open = Guard {
             open: ["p1", "p2"].map(str::to_owned).into(),
             ..guard()
