@@ -32,8 +32,12 @@ installs 'n[12] n[12]'
 refuses 'in another cluster' add ssh://root@n3
 "$PROGRAMS/netctl" --socket n3.sock cluster leave --force >/dev/null
 stop n3
-prints '*n3 is ready, as a worker*' add ssh://root@n{2,3}
+refuses 'sudo -n` fails*password is required' add ssh://guest@n3
+prints '*n3 is ready, as a worker*' add ssh://root@n2 ssh://admin@n3
 installs n3
+echo 'DisableForwarding yes' >>sshd_config
+prints 'n1 n2 n3' sorted "$PROGRAMS/netctl" "${host[@]}" node ls --format '{{.Name}}'
+sed -i '$d' sshd_config
 
 refuses 'it is not node n2' "$PROGRAMS/netctl" "${host[@]}" cluster upgrade --ssh ssh://root@n1 v2/*
 netctl service create --on-host --detach --name short --constraint node.hostname==none true >/dev/null

@@ -12,9 +12,21 @@ for path in /etc/apt /var/lib/apt /var/lib/dpkg /var/cache/apt /var/log; do
 done
 mkdir -p /var/log/apt /var/lib/dpkg/updates /var/lib/dpkg/info
 touch /var/lib/dpkg/status
-export SETUP="mkdir -p /run/systemd/system /run/netd; ln -s $PWD/\$1.sock /run/netd/netd.sock"
+export SETUP="mkdir -p /run/systemd/system /run/netd; ln -s $PWD/\$1.sock /run/netd/netd.sock; . $PWD/with-sudo"
 exec \$(cat $PWD/\$1.personality 2>/dev/null) sh $PWD/server -i -q
 END
+# The user `admin` may use sudo, and `guest` needs a password for that.
+cat >with-sudo <<END
+mkdir /run/etc /run/work /run/sudo-bin /run/libexec
+mount -t overlay -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/work etc /etc
+cp $PWD/passwd /etc/passwd
+echo "127.0.1.1 \$(hostname)" >/etc/hosts
+printf '%s\n' 'Defaults !pam_acct_mgmt,!pam_session,!pam_setcred,!fqdn' 'admin ALL=(ALL) NOPASSWD: ALL' 'guest ALL=(ALL) ALL' >/etc/sudoers
+cp -r $TOOLS/usr/libexec/sudo /run/libexec
+mount -t overlay -o lowerdir=/run/libexec:/usr/libexec libexec /usr/libexec
+install -m 4755 $TOOLS/usr/bin/sudo /run/sudo-bin
+END
+sed -i 's|^SetEnv .* PATH=|&/run/sudo-bin:|' sshd_config
 ssh_through "nsenter --net=/run/netns/$LAB-%h unshare --mount --uts sh $PWD/machine %h"
 
 release=$("$PROGRAMS/netctl" --version | cut -d ' ' -f 2)

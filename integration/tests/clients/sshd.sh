@@ -7,12 +7,12 @@ unpack() {
         dpkg-deb --extract "$package" . && rm "$package" || return
     done
 }
-install_once unpack openssh-server libwrap0
+install_once unpack openssh-server libwrap0 sudo
 
 # The server sees accounts of its own.
 ssh-keygen -q -t ed25519 -N '' -f host_key
 ssh-keygen -q -t ed25519 -N '' -f user_key
-printf '%s\n' "root::0:0::$PWD:/bin/sh" 'sshd:*:65534:65534::/:/bin/false' >passwd
+printf '%s\n' "root::0:0::$PWD:/bin/sh" 'sshd:*:65534:65534::/:/bin/false' admin::1500:1500::/:/bin/sh guest::1501:1501::/:/bin/sh >passwd
 cat >sshd_config <<END
 HostKey $PWD/host_key
 AuthorizedKeysFile $PWD/user_key.pub

@@ -7,7 +7,7 @@ use crate::remote::ssh::Machine;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Add {
-    /// Machines with Debian or Ubuntu: ssh://root@HOST[:PORT]
+    /// Machines with Debian or Ubuntu: ssh://USER@HOST[:PORT], for root or a user with sudo
     #[arg(required = true, value_name = "URL")]
     pub(crate) machines: Vec<Machine>,
     /// Join them as managers
@@ -28,7 +28,7 @@ pub(crate) struct Upgrade {
     /// netd_VERSION_ARCH.deb, one for each architecture
     #[arg(required = true, value_name = "PACKAGE")]
     pub(crate) packages: Vec<PathBuf>,
-    /// URL of each node, with {address} or {name}
+    /// URL of each node, with {address} or {name}; its user is root, or has sudo
     #[arg(long, value_name = "URL", default_value = "ssh://root@{address}")]
     pub(crate) ssh: String,
     /// Upgrade the last node without a question

@@ -1,18 +1,19 @@
 //! Other machines, through the system's `ssh` with the user's configuration, keys and known hosts.
 
+mod login;
+
 use std::fmt;
 use std::io;
-use std::path::PathBuf;
 use std::process::Stdio;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::Client;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::net::UnixStream;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 use tokio::sync::Mutex;
+
+use login::Login;
 
 /// Without prompts, an unknown host key is refused. A shared master would keep the forwarding after netctl's end.
 const OPTIONS: [&str; 8] = [
@@ -29,7 +30,8 @@ const OPTIONS: [&str; 8] = [
 const FAILED: i32 = 255;
 /// A request may have to log in first.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-const FORWARDED: &str = "netd.sock";
+/// Runs the script `$0` by sudo, if the user is not root and may do that.
+const AS_ROOT: &str = r#"test "$(id -u)" = 0 || ! sudo -n true 2>/dev/null || exec sudo -n sh -c "$0" sh "$1"; exec sh -c "$0" sh "$1""#;
 
 /// `ssh://[USER@]HOST[:PORT][/SOCKET]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -108,25 +110,25 @@ impl Machine {
     /// A client of its netd. One ssh carries all requests: the first starts it, and the next after a loss.
     pub(crate) fn client(&self) -> Client {
         // Requests at the same time wait for one login.
-        let shared = Arc::new((self.clone(), Mutex::new(None::<(Child, PathBuf)>)));
+        let shared = Arc::new((self.clone(), Mutex::new(None::<Login>)));
         Client::new("")
             .with_timeout(REQUEST_TIMEOUT)
             .through(format!("ssh://{self}"), move || {
                 let shared = shared.clone();
                 Box::pin(async move {
-                    let mut tunnel = shared.1.lock().await;
-                    if let Some((_, socket)) = &*tunnel
-                        && let Ok(stream) = UnixStream::connect(socket).await
-                    {
-                        return Ok(stream);
-                    }
-                    let (_, socket) = tunnel.insert(shared.0.forward().await?);
-                    UnixStream::connect(socket).await.map_err(io::Error::other)
+                    let mut login = shared.1.lock().await;
+                    login.take_if(|login| login.has_ended());
+                    let route = match &*login {
+                        Some(login) => login.route.clone(),
+                        None => login.insert(Login::start(&shared.0).await?).route.clone(),
+                    };
+                    drop(login);
+                    route.connect(&shared.0).await
                 })
             })
     }
 
-    /// Runs a script of `sh` with one argument, and returns its output.
+    /// Runs a script of `sh` with one argument, as root if sudo allows that, and returns its output.
     pub(crate) async fn run(
         &self,
         script: &str,
@@ -134,7 +136,7 @@ impl Machine {
         input: Stdio,
     ) -> io::Result<String> {
         let output = Command::new("ssh")
-            .args(self.arguments(script, argument))
+            .args(self.arguments(&["sh", "-c", AS_ROOT, script, argument]))
             .stdin(input)
             .kill_on_drop(true)
             .output()
@@ -156,43 +158,15 @@ impl Machine {
         }
     }
 
-    /// Forwards a socket to netd's, until the input of the process is closed: so also when netctl is killed.
-    async fn forward(&self) -> io::Result<(Child, PathBuf)> {
-        let directory = tempfile::TempDir::with_prefix("netctl-")?;
-        let socket = directory.path().join(FORWARDED);
-        let script =
-            r#"echo; if test -w "$1"; then echo netd:ready; exec cat; else echo netd:absent; fi"#;
-        let mut child = Command::new("sh")
-            .args(["-c", r#"ssh "$@"; rm -r "$0""#])
-            .arg(directory.keep())
-            .arg(format!("-L{}:{}", socket.display(), self.socket))
-            .args(self.arguments(script, &self.socket))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            // Commands send their last requests after Ctrl-C.
-            .process_group(0)
-            .spawn()?;
-        let mut lines = BufReader::new(child.stdout.as_mut().expect("it is piped")).split(b'\n');
-        // A login script may print other lines.
-        while let Some(line) = lines.next_segment().await? {
-            if line == b"netd:ready" {
-                return Ok((child, socket));
-            } else if line == b"netd:absent" {
-                return Err(io::Error::other(format!(
-                    "{} is missing there, or the user is neither root nor in its group",
-                    self.socket
-                )));
-            }
-        }
-        Err(io::Error::other(self.advice()))
-    }
-
-    fn arguments(&self, script: &str, argument: &str) -> Vec<String> {
-        let [script, argument] = [script, argument].map(|it| it.replace('\'', r"'\''"));
+    /// Those of ssh for a command. ssh takes the first value of each option, so earlier arguments override these.
+    fn arguments(&self, command: &[&str]) -> Vec<String> {
+        let quoted = command
+            .iter()
+            .map(|word| format!("'{}'", word.replace('\'', r"'\''")));
         let last = [
             "--".to_owned(),
             self.destination.clone(),
-            format!("sh -c '{script}' sh '{argument}'"),
+            Vec::from_iter(quoted).join(" "),
         ];
         OPTIONS
             .map(str::to_owned)

@@ -77,7 +77,10 @@ impl Server {
         let [user, kernel, init, architecture] =
             ["user", "kernel", "init", "architecture"].map(|it| self.fact(it));
         let reason = if user != "0" {
-            "only root can install netd: use ssh://root@HOST".to_owned()
+            format!(
+                "the installation needs root, and `sudo -n` fails ({}): let the user run sudo without a password, or use ssh://root@HOST",
+                self.fact("sudo")
+            )
         } else if numbers(kernel) < numbers(OLDEST_KERNEL) {
             format!("it runs Linux {kernel}, and netd needs {OLDEST_KERNEL} or later")
         } else if init != "systemd" || architecture.is_empty() {

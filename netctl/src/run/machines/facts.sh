@@ -1,6 +1,7 @@
 # Prints NAME=VALUE for each fact of this machine. $1 is the socket of netd.
 echo
 echo "user=$(id -u)"
+test "$(id -u)" = 0 || echo "sudo=$(sudo -n true 2>&1 | tail -n 1)"
 echo "hostname=$(uname -n)"
 echo "addresses=$(hostname -I)"
 echo "kernel=$(uname -r)"
