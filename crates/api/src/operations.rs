@@ -188,6 +188,12 @@ macro_rules! operations {
         fn update_node(path name: &'a str, option strict: bool, json change: &'a Change<NodeSpec>) -> json Accepted = POST "/nodes/{name}/update" Usual;
         /// A step of `netctl migrate` on a node. Its form is private to each release.
         fn migration_step(path name: &'a str, large_json step: &'a Value) -> json Value = POST "/nodes/{name}/migration" Never;
+        /// The record of `netctl migrate`. Its form is private to each release.
+        fn takeover() -> json Option<model::spec::TakeoverRecord> = GET "/takeover" Usual;
+        /// Replaces that record. Returns `false`, and changes nothing, unless the new one has the next number.
+        fn write_takeover(large_json record: &'a model::spec::TakeoverRecord) -> json bool = POST "/takeover" Usual;
+        /// Removes that record.
+        fn forget_takeover() -> json Accepted = POST "/takeover/forget" Usual;
         /// Removes a node, though it may come back.
         fn force_remove_node(path name: &'a str) -> json Accepted = POST "/nodes/{name}/remove/force" Slow;
         /// All services.

@@ -16,10 +16,6 @@ pub const ADDRESSES_LABEL: &str = model::spec::ServiceSpec::ADDRESSES;
 pub const COMPOSE_LABEL: &str = model::spec::ServiceSpec::COMPOSE;
 /// The label with which a request states ties: see [`model::spec::ServiceSpec::DATA_DIRS`].
 pub const DATA_DIRS_LABEL: &str = model::spec::ServiceSpec::DATA_DIRS;
-/// The label with the constraints that a takeover has added, and that deploys keep.
-pub const ADDED_CONSTRAINTS_LABEL: &str = model::spec::ServiceSpec::ADDED_CONSTRAINTS;
-/// The label of a service that a takeover has brought, until a deploy replaces its labels.
-pub const MOVED_LABEL: &str = model::spec::MOVED_LABEL;
 /// The label with the services that a node has to reach before it starts a task.
 pub const DEPENDS_ON_LABEL: &str = model::spec::ServiceSpec::DEPENDS_ON;
 

@@ -178,6 +178,7 @@ impl Allocator {
             | Kind::SavedRevision
             | Kind::PortRule
             | Kind::LeftTies
+            | Kind::Takeover
             | Kind::NodeData
             | Kind::Edge
             | Kind::NodeContainers

@@ -101,6 +101,7 @@ impl Assignment {
                 | Object::SavedRevision(_)
                 | Object::PortRule(_)
                 | Object::LeftTies(_)
+                | Object::Takeover(_)
                 | Object::NodeContainers(_)
                 | Object::NodeVolumes(_)
                 | Object::TaskEndings(_) => {}

@@ -31,7 +31,7 @@ mod volume;
 
 pub use access::changes_access;
 pub use admission::{
-    Admitted, Observed, Request, Verb, admit, create_service, keep_added_mounts, update_service,
+    Admitted, Observed, Origin, Request, Verb, admit, create_service, update_service,
 };
 pub(crate) use cluster::existing;
 pub use cluster::{create_cluster, replace_ca, rotate_secret, rotate_unlock_key, update_cluster};
@@ -72,7 +72,7 @@ pub use stack::{
     remove_stack_resources, remove_stack_services, renew_hold, roll_back_stack, stack_members,
 };
 pub use standalone::report_containers;
-pub use takeover::{forget_returned, may_add_claims};
+pub use takeover::{forget_returned, forget_takeover, may_add_claims, write_takeover};
 pub use token::{MAX_TOKENS, NewToken, create_token, remove_all_tokens, remove_token};
 pub use upkeep::{disable_backups, enable_backups, rebalance, request_backups};
 pub use versions::check_version;

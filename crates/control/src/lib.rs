@@ -80,9 +80,10 @@ pub use object::{
     MoveState, Network, Node, NodeContainers, NodeCopy, NodeData, NodeState, NodeStatus,
     NodeVolumes, Object, Origin, Outcome, PortRule, Published, Reachability, Rebalance, Release,
     RemovedService, Revision, Runs, STACK_LABEL, SavedRevision, Secret, Service, Slot,
-    StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored, Table, Task, TaskEndings,
-    TaskMove, TaskState, TaskStatus, Tie, TokenRole, TunnelEnd, Uncovered, UnnamedVolumes, Update,
-    UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
+    StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored, Table, Takeover, Task,
+    TaskEndings, TaskMove, TaskState, TaskStatus, Tie, TokenRole, TunnelEnd, Uncovered,
+    UnnamedVolumes, Update, UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport,
+    VolumeUser, stack_of,
 };
 pub use rebalancer::{RebalancePlan, Unmovable};
 pub use releases::verdict::has_job_failed;

@@ -11,6 +11,7 @@ mod report;
 mod service;
 mod stack;
 mod standalone;
+mod takeover;
 mod task;
 mod tie;
 mod token;
@@ -38,9 +39,9 @@ pub use report::TunnelEnd;
 pub use service::{
     EndedRun, Endpoint, Published, Rebalance, Runs, Service, TaskMove, Update, UpdateState, Vip,
 };
-pub(crate) use stack::PrunedService;
 pub use stack::{STACK_LABEL, StackHistory, StackHold, stack_of};
 pub use standalone::{NodeContainers, StandaloneContainer, StandalonePort};
+pub use takeover::Takeover;
 pub use task::{Attachment, Slot, Task, TaskEndings, TaskState, TaskStatus};
 pub(crate) use task::{is_placed, is_wanted};
 pub use tie::{LeftTies, Tie};
@@ -241,6 +242,8 @@ objects! {
     LeftTies left_ties "list of ties" |left| Some(&left.service);
     /// A tied directory or a volume without an owner, and its backups.
     NodeData node_data "data" |data| Some(&data.name);
+    /// The record of `netctl migrate`.
+    Takeover takeovers "takeover" |_| None;
 }
 
 impl Object {

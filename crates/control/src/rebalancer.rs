@@ -126,6 +126,7 @@ fn unmovable(state: &State, service: &Service) -> Option<Unmovable> {
         || written_paths(&spec.task).next().is_some()
         || !service.unnamed_volumes.is_empty()
         || !service.holding_ties().is_empty()
+        || state.pin(spec).is_some()
     {
         Some(Unmovable::Data)
     } else if spec

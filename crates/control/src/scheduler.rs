@@ -86,7 +86,8 @@ impl Scheduler {
             // In a takeover, tasks fail until their database is up, and each has its files on its own node.
             let is_moving = draft
                 .get::<Service>(service)
-                .is_some_and(|it| it.spec.is_step_of_move());
+                .and_then(|service| draft.moved(&service.spec))
+                .is_some_and(|moved| moved.is_moving);
             let failures = self.failures.of(service, generation).filter(|_| !is_moving);
             hosts.select_service(service, draft, failures);
             if is_free && !claims(draft, &group[0]).is_empty() {
@@ -108,7 +109,7 @@ impl Scheduler {
     /// The tasks to place: new ones, and all waiting ones if there may be room.
     fn changed_tasks(&mut self, draft: &Draft) -> Vec<Arc<Task>> {
         let has_changed = |kind| !draft.changed(kind).is_empty();
-        let mut has_room = [Kind::Node, Kind::Volume, Kind::NodeData]
+        let mut has_room = [Kind::Node, Kind::Volume, Kind::NodeData, Kind::Takeover]
             .into_iter()
             .any(has_changed);
         let mut new = BTreeSet::new();

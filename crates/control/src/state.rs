@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::object::{
     ApiToken, Cluster, Config, Edge, Kind, LeftTies, Meta, Network, Node, NodeContainers, NodeData,
     NodeVolumes, Object, ObjectTables, PortRule, SavedRevision, Secret, Service, Slot,
-    StackHistory, Stored, Table, Task, TaskEndings, Volume,
+    StackHistory, Stored, Table, Takeover, Task, TaskEndings, Volume,
 };
 use crate::time::Time;
 
@@ -309,6 +309,7 @@ impl State {
             Kind::PortRule => self.get(id).cloned().map(PortRule::wrap),
             Kind::LeftTies => self.get(id).cloned().map(LeftTies::wrap),
             Kind::NodeData => self.get(id).cloned().map(NodeData::wrap),
+            Kind::Takeover => self.get(id).cloned().map(Takeover::wrap),
         }
     }
 
@@ -345,6 +346,7 @@ impl State {
             Object::PortRule(_) => drop(self.tables.port_rules.remove(&id)),
             Object::LeftTies(_) => drop(self.tables.left_ties.remove(&id)),
             Object::NodeData(_) => drop(self.tables.node_data.remove(&id)),
+            Object::Takeover(_) => drop(self.tables.takeovers.remove(&id)),
             Object::Task(task) => {
                 self.tables.tasks.remove(&id);
                 self.tasks_of_services
@@ -379,6 +381,7 @@ impl State {
             Object::PortRule(it) => drop(self.tables.port_rules.insert(id, it.clone())),
             Object::LeftTies(it) => drop(self.tables.left_ties.insert(id, it.clone())),
             Object::NodeData(data) => drop(self.tables.node_data.insert(id, data.clone())),
+            Object::Takeover(record) => drop(self.tables.takeovers.insert(id, record.clone())),
             Object::Task(task) => {
                 self.tables.tasks.insert(id, task.clone());
                 self.tasks_of_services.insert((task.service, task.slot, id));

@@ -1,55 +1,102 @@
-//! The journal of `netctl migrate`, as far as its labels show it.
+//! Reads the record of `netctl migrate`.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use model::spec::{
-    BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, RETURNING_LABEL, SwarmClaim,
+    Availability, Constraint, MovedService, Operator, ServiceSpec, SwarmClaim, TakeoverRecord,
 };
 
-use crate::object::Config;
+use crate::constraint::meets;
+use crate::format9;
+use crate::object::{Node, Takeover};
 use crate::state::State;
 
 impl State {
-    /// The newest record of a takeover.
+    /// The record, also where format 9 has it as labels.
     #[must_use]
-    pub fn takeover_journal(&self) -> Option<&Config> {
-        let all = self
-            .all::<Config>()
-            .filter(|it| it.spec.labels.contains_key(JOURNAL_LABEL));
-        all.max_by_key(|it| it.meta.version).map(AsRef::as_ref)
+    pub fn takeover(&self) -> Option<Cow<'_, TakeoverRecord>> {
+        match self.all::<Takeover>().next() {
+            Some(takeover) => Some(Cow::Borrowed(&takeover.record)),
+            None if self.has_format_10() => None,
+            None => format9::takeover::read(self).map(Cow::Owned),
+        }
     }
 
     /// The claims at the time of that record.
     #[must_use]
-    pub fn swarm_claims(&self) -> Vec<SwarmClaim> {
-        let label = self
-            .takeover_journal()
-            .and_then(|it| it.spec.labels.get(IN_SWARM_LABEL));
-        label
-            .into_iter()
-            .flat_map(|it| SwarmClaim::read_all(it))
-            .collect()
+    pub fn swarm_claims(&self) -> BTreeSet<SwarmClaim> {
+        self.takeover()
+            .map(|record| record.claims.clone())
+            .unwrap_or_default()
     }
 
     /// Whether a return to the swarm would need this volume.
     #[must_use]
     pub fn is_borrowed(&self, volume: &str) -> bool {
-        self.journal_list(BORROWED_LABEL).any(|it| it == volume)
+        self.takeover()
+            .is_some_and(|record| record.borrowed.contains(volume))
     }
 
-    /// Whether a return to the swarm is about to remove this service.
+    /// Whether a return is about to give this volume to the swarm.
     #[must_use]
-    pub fn is_leaving(&self, service: &str) -> bool {
-        self.journal_list(LEAVING_LABEL).any(|it| it == service)
+    pub fn is_returning(&self, volume: &str) -> bool {
+        self.takeover()
+            .is_some_and(|record| record.returning.contains(volume))
     }
 
-    /// The volumes that a return is about to give to the swarm.
-    pub fn returning_volumes(&self) -> impl Iterator<Item = &str> {
-        self.journal_list(RETURNING_LABEL)
+    /// The entry of a service that has come from the swarm. In format 9 its spec has the same effects.
+    #[must_use]
+    pub fn moved(&self, spec: &ServiceSpec) -> Option<&MovedService> {
+        self.all::<Takeover>()
+            .next()?
+            .record
+            .services
+            .get(spec.name.as_str())
     }
 
-    fn journal_list(&self, label: &str) -> impl Iterator<Item = &str> {
-        let names = self
-            .takeover_journal()
-            .and_then(|it| it.spec.labels.get(label));
-        names.into_iter().flat_map(|it| it.split_terminator(','))
+    /// The nodes to which a takeover has pinned a service.
+    pub(crate) fn pin(&self, spec: &ServiceSpec) -> Option<Pin<'_>> {
+        let nodes = &self.moved(spec)?.nodes;
+        (!nodes.is_empty()).then_some(Pin(nodes))
+    }
+}
+
+/// The host names of the only nodes on which a service may run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pin<'a>(&'a BTreeSet<String>);
+
+impl Pin<'_> {
+    fn has(self, node: &Node) -> bool {
+        self.0.contains(&node.description.hostname)
+    }
+
+    /// Whether any of these nodes is pinned, and can run a task of the spec.
+    pub(crate) fn leaves_any<'a, I: Iterator<Item = &'a Node>>(
+        self,
+        mut nodes: I,
+        spec: &ServiceSpec,
+    ) -> bool {
+        nodes.any(|node| {
+            self.has(node)
+                && node.is_present()
+                && node.spec.availability != Availability::Drain
+                && meets(node, &spec.task.placement.constraints)
+        })
+    }
+
+    /// The constraints that have the same effect.
+    pub(crate) fn constraints(self, state: &State) -> Vec<Constraint> {
+        let others = state.all::<Node>().filter(|node| !self.has(node));
+        let constraint = |node: &Node| Constraint {
+            key: "node.hostname".to_owned(),
+            operator: Operator::NotEqual,
+            value: node.description.hostname.clone(),
+        };
+        others.map(|node| constraint(node)).collect()
+    }
+
+    pub(crate) fn names(self) -> String {
+        Vec::from_iter(self.0.iter().map(String::as_str)).join(", ")
     }
 }

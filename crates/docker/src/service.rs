@@ -112,8 +112,12 @@ fn add_defaults(stated: &mut Value, defaults: Value) {
     }
 }
 
+/// netd's own parameter for [`api::cluster::ServiceSpec::of_takeover`].
+const OF_TAKEOVER: &str = "takeover";
+
 pub(crate) async fn create(
     State(engine): State<Engine>,
+    parameters: Parameters,
     headers: HeaderMap,
     Body(mut spec): Body<ServiceSpec>,
 ) -> Result<Response> {
@@ -121,7 +125,8 @@ pub(crate) async fn create(
         // Always with a number: managers check the name only later.
         spec.name = api::free_name(|| fastrand::u128(..), |it| it.ends_with(char::is_numeric));
     }
-    let spec = spec.wire(login(&headers)?)?;
+    let mut spec = spec.wire(login(&headers)?)?;
+    spec.of_takeover = parameters.get(OF_TAKEOVER).is_some();
     let created = engine
         .client
         .create_service(&spec)
@@ -134,12 +139,14 @@ pub(crate) async fn create(
     Ok((StatusCode::CREATED, Json(answer)).into_response())
 }
 
-/// netd's own: the refusal or the warnings that `create` would give.
+/// netd's own: the refusal or the warnings that a takeover would get from `create`.
 pub(crate) async fn plan(
     State(engine): State<Engine>,
     Body(spec): Body<ServiceSpec>,
 ) -> Result<Json<Value>> {
-    let planned = engine.client.plan_service(&spec.wire(None)?).await;
+    let mut spec = spec.wire(None)?;
+    spec.of_takeover = true;
+    let planned = engine.client.plan_service(&spec).await;
     Ok(Json(
         json!({"Warnings": planned.map_err(Error::of_managers)?.warnings}),
     ))
@@ -163,7 +170,8 @@ pub(crate) async fn update(
         return Ok(Json(json!({"Warnings": accepted.warnings})));
     }
     let current = engine.client.service(&name).await?;
-    let spec = spec.apply_to(&current.spec, login(&headers)?)?;
+    let mut spec = spec.apply_to(&current.spec, login(&headers)?)?;
+    spec.of_takeover = parameters.get(OF_TAKEOVER).is_some();
     let change = Change { version, spec };
     let updated = engine.client.update_service(&name, &change).await;
     let warnings = updated.map_err(Error::of_managers)?.warnings;

@@ -27,8 +27,8 @@ pub struct LiveClaims {
 }
 
 /// Asks each dockerd of a journal.
-pub async fn live_claims(netd: &dyn NodeApi, journal: &[u8], timeout: Duration) -> LiveClaims {
-    let journal: Journal = serde_json::from_slice(journal).unwrap_or_default();
+pub async fn live_claims(netd: &dyn NodeApi, journal: &str, timeout: Duration) -> LiveClaims {
+    let journal = Journal::parse(journal).unwrap_or_default();
     let mut requests = Vec::new();
     for (node, socket) in &journal.sockets {
         requests.push(tokio::time::timeout(

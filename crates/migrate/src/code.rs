@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum Acceptance {
     /// None: the operator has to remove the cause.
     Never,
+    /// It is only a note, so its code changes nothing.
+    Always,
     /// The code.
     ByCode,
     /// `CODE:OBJECT`. The text is the kind of the object.
@@ -38,7 +40,7 @@ macro_rules! codes {
             }
 
             pub(crate) const fn acceptance(self) -> Acceptance {
-                use Acceptance::{ByCode, ByObject, ByPair, Never};
+                use Acceptance::{Always, ByCode, ByObject, ByPair, Never};
                 match self { $(Self::$code => $acceptance,)* }
             }
 
@@ -67,6 +69,7 @@ codes! {
     Covered "covered" ByCode, "One mount of a task covers another by a link in the image.";
     DefaultRuntime "default-runtime" ByCode, "dockerd has another default runtime than netd.";
     DefaultShmSize "default-shm-size" ByCode, "netd does not take dockerd's size of `/dev/shm`.";
+    DefaultStopTimeout "default-stop-timeout" ByCode, "netd does not take dockerd's default time for the stop of a task.";
     DefaultUlimits "default-ulimits" ByCode, "netd does not take dockerd's default ulimits.";
     Devices "devices" ByCode, "After `forget`, a prune could remove unused volumes on devices.";
     Disk "disk" ByCode, "A node lacks disk space for images or for copies of volumes.";
@@ -76,7 +79,7 @@ codes! {
     Drains "drains" ByCode, "A node is paused or drained in only one cluster, and would get tasks in the other.";
     Encryption "encryption" ByCode, "The check `encryption` of `netctl doctor` fails.";
     Exposed "exposed" ByCode, "Published ports would also answer on public IPv6 addresses.";
-    Failover "failover" ByCode, "Mounts would keep a service on its nodes, where the swarm replaces its tasks on others.";
+    Failover "failover" Always, "Mounts keep a service on its nodes, where the swarm replaces its tasks on others.";
     Files "files" ByCode, "Something still writes to dockerd's directory of a moved volume.";
     Firewall "firewall" ByCode, "The check `firewall` of `netctl doctor` fails.";
     Forwarding "forwarding" ByCode, "The check `forwarding` of `netctl doctor` fails.";
@@ -88,7 +91,7 @@ codes! {
     Ingress "ingress" ByCode, "Only the swarm encrypts its ingress network.";
     Init "init" ByCode, "netd does not take dockerd's default of `init`.";
     Ip "ip" ByCode, "dockerd publishes ports on one address, and netd does on all.";
-    Ipv6 "ipv6" ByCode, "A server listens only on IPv4, so its port would refuse IPv6 clients in netd.";
+    Ipv6 "ipv6" ByCode, "A server listens only on IPv4, so its port would refuse clients of a public IPv6 address in netd.";
     Journal "journal" ByCode, "`forget` would remove the journal that a stack needs.";
     Labels "labels" ByCode, "A node has other labels in the two clusters.";
     Links "links" ByCode, "The directory of a volume is a link, and its files would leave the target.";
@@ -101,7 +104,7 @@ codes! {
     NoNewPrivileges "no-new-privileges" ByCode, "dockerd's `no-new-privileges` does not hold in netd.";
     Nodes "nodes" ByCode, "A return would go on without a node that is down or does not answer.";
     Options "options" ByCode, "A volume lacks the options that its mount states, and netd would follow those.";
-    Order "order" ByCode, "A server may stop before the last write of a client.";
+    Order "order" Always, "Nothing shows which of several services with data is the client of another.";
     Outbound "outbound" ByCode, "`docker_gwbridge` keeps the swarm's tasks from the outside, and netd does not.";
     Outsiders "outsiders" ByCode, "A node is only in netd.";
     Peers "peers" ByCode, "The tasks of a service are connected to each other, and would all end at once.";
@@ -127,7 +130,7 @@ codes! {
     Tunnel "tunnel" ByCode, "The check `tunnel` of `netctl doctor` fails.";
     Twice "twice" ByCode, "A single task without a port would run twice for some seconds.";
     Underlay "underlay" ByCode, "The check `underlay` of `netctl doctor` fails.";
-    Unnamed "unnamed" ByCode, "An unnamed volume with files gets a name, which later deploys to the swarm have to state.";
+    Unnamed "unnamed" ByCode, "In a return, an unnamed volume with files gets a name, which later deploys to the swarm have to state.";
     Unused "unused" ByCode, "A volume also has files on a node without a task, which stay in dockerd.";
     Vips "vips" ByCode, "A service names a VIP, which changes.";
     Writers "writers" ByCode, "A deploy to the swarm would start a second writer of a job's files.";

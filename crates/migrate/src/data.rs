@@ -243,11 +243,11 @@ pub(crate) fn bound_paths<'a>(
     of_services.chain(of_containers).collect()
 }
 
-/// netd follows a volume by itself only if one task has it by name, and no global service makes copies of it.
+/// netd follows a volume by itself only if one task has it, and no global service makes copies of it.
 fn has_loose_copy(spec: &Value, member: &Member, survey: &Survey) -> bool {
     let has_replicas = spec::replicas(spec).is_some_and(|it| it > 1);
     member.volumes.iter().any(|it| {
-        it.unnamed_at.is_some()
+        it.unnamed_at.is_some() && spec::is_job(spec)
             || survey.machine(&it.node).is_ok_and(|node| {
                 node.volume(&it.source)
                     .is_some_and(|it| !it.options.is_empty() || it.labels.contains_key(SCOPE_LABEL))
@@ -277,6 +277,9 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
             .filter(|it| **it == service.id)
             .count(),
         image_id: tasks.first().map(|it| it.1.image_id.clone()),
+        image_identity: tasks
+            .first()
+            .map(|(machine, task)| machine.image_of(task).clone()),
         origin: spec::origin(spec),
         ..Member::default()
     };
@@ -330,13 +333,15 @@ pub(crate) fn locate(service: &Object, survey: &Survey) -> Located {
         && !tasks.is_empty()
         && member.volumes.is_empty()
         && spec::named_volumes(spec).next().is_none();
+    let stays = is_on_host
+        || has_host_ports
+        || has_loose_copy(spec, member, survey)
+        || needs_room
+        || binds(spec).next().is_some();
     if !spec::is_global(spec)
-        && (is_on_host
-            || has_host_ports
-            || has_loose_copy(spec, member, survey)
-            || needs_room
-            || binds(spec).next().is_some())
+        && (stays || member.volumes.iter().any(|copy| copy.unnamed_at.is_some()))
     {
+        member.is_followed = !stays;
         let past = survey
             .containers()
             .filter(|(_, it)| it.service() == Some(&service.id) && (tasks.is_empty() || it.runs()));

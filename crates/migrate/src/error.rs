@@ -36,9 +36,11 @@ pub enum Error {
     /// netd has created this service, and its answer has no ID.
     #[error("netd has given {0} no ID")]
     NoId(String),
-    /// netd has found no image in dockerd's export of this one.
-    #[error("dockerd has sent an empty archive for {0}")]
-    EmptyArchive(String),
+    /// Neither dockerd nor a registry gives netd an image.
+    #[error(
+        "dockerd cannot export {image} ({cause}), and no registry has it: build or load it again there, or push it"
+    )]
+    Export { image: String, cause: String },
     /// A manager cannot start the thread or the runtime that watches a switch.
     #[error("{0}")]
     Watcher(io::Error),

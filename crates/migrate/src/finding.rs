@@ -44,7 +44,7 @@ impl Finding {
     #[must_use]
     pub fn offer(&self) -> Option<Ignore> {
         let offer = match self.code.acceptance() {
-            Acceptance::Never => return None,
+            Acceptance::Never | Acceptance::Always => return None,
             Acceptance::ByCode => Ignore::Code(self.code),
             Acceptance::ByPair(_) => Ignore::Pair(self.code, self.object.clone()?),
             Acceptance::ByObject(_) => Ignore::Object(self.object.clone()?),
@@ -54,7 +54,8 @@ impl Finding {
 
     pub(crate) fn is_accepted(&self, ignored: &[Ignore]) -> bool {
         let object = self.object.as_deref();
-        ignored.iter().any(|word| word.accepts(self.code, object))
+        self.code.acceptance() == Acceptance::Always
+            || ignored.iter().any(|word| word.accepts(self.code, object))
     }
 }
 
@@ -134,7 +135,7 @@ impl Ignore {
         let code = Code::named(name).ok_or_else(|| IgnoreError::Unknown(name.to_owned()))?;
         match code.acceptance() {
             Acceptance::Never => Err(IgnoreError::Unacceptable(code)),
-            Acceptance::ByCode => Err(IgnoreError::NeedlessObject(code)),
+            Acceptance::ByCode | Acceptance::Always => Err(IgnoreError::NeedlessObject(code)),
             Acceptance::ByPair(kind) | Acceptance::ByObject(kind) if object.is_empty() => {
                 Err(IgnoreError::MissingObject(code, kind))
             }
@@ -152,7 +153,8 @@ impl FromStr for Ignore {
         if let Some((name, object)) = word.split_once(':') {
             return Self::pair(name, object);
         }
-        let code = Code::named(word).filter(|code| code.acceptance() == Acceptance::ByCode);
+        let code = Code::named(word)
+            .filter(|code| matches!(code.acceptance(), Acceptance::ByCode | Acceptance::Always));
         Ok(code.map_or_else(|| Self::Object(word.to_owned()), Self::Code))
     }
 }

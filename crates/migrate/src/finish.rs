@@ -58,6 +58,14 @@ impl Migration {
                     .map(|it| it.name.clone())
                     .collect();
                 journal.is_final = true;
+                // From now on owners and ties keep single tasks with their files.
+                for member in journal
+                    .groups
+                    .iter_mut()
+                    .flat_map(|group| group.services.values_mut())
+                {
+                    member.entry.nodes.clear();
+                }
                 journal.nodes = survey
                     .members()
                     .map(|(it, machine)| (machine.node.id.clone(), it.id.clone()))

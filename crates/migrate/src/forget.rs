@@ -35,7 +35,8 @@ impl Migration {
             for group in abandoned {
                 self.remove_guards(group).await?;
             }
-            journal.remove(&self.netd).await
+            self.check_hold().await?;
+            Ok(self.netd.forget_takeover().await.map(drop)?)
         })
         .await
     }

@@ -155,7 +155,6 @@ impl Migration {
         }
         let plan = self.examine(&survey, &mut waiting).await?;
         refuse(plan.blockers())?;
-        plan.notes().into_iter().for_each(self.report);
         let secrets = self.on(survey.manager(), Step::Secrets).await?;
         for group in &mut waiting {
             self.prepare_group(&survey, &secrets, group).await?;
@@ -167,6 +166,11 @@ impl Migration {
                 return Err(Error::Changed(group.name()));
             }
             self.note_listeners(&survey, group).await?;
+            for member in group.services.values_mut() {
+                if let Some(service) = survey.service(&member.id) {
+                    member.entry = spec::entry(service, &survey, member);
+                }
+            }
             journal.enter(&self.netd, group, Phase::Starting).await?;
             let moving = async {
                 self.create(&survey, &secrets, group).await?;
@@ -250,7 +254,7 @@ impl Migration {
             }
             member.has_login = secrets.logins.contains_key(&member.id);
             self.check_hold().await?;
-            let created: Value = Call::post("/services/create", spec)
+            let created: Value = Call::post("/services/create?takeover=1", spec)
                 .with_login(secrets.logins.get(&member.id))
                 .to(&self.netd)
                 .await?;
@@ -294,31 +298,13 @@ impl Migration {
             Err(change @ (Error::Changed(_) | Error::Displaced)) => return Err(change),
             parked => guarded = parked.and(guarded),
         }
-        for service in self.services(Side::Netd, group).await? {
-            if let Some(member) = group
-                .services
-                .get_mut(service.name())
-                .filter(|it| it.is_loose)
-                && let Some(theirs) = survey.service(&member.id)
-            {
-                member
-                    .fingerprint
-                    .take_if(|it| *it == spec::fingerprint(&service.spec));
-                let added = spec::added_constraints(theirs, survey, member);
-                journal.enter(&self.netd, group, Phase::Switching).await?;
-                self.update(Side::Netd, &service.id, |it| spec::unpin(it, &added))
-                    .await?;
-            }
-        }
-        // From the next step on netd accepts updates.
         self.note_specs(group).await?;
-        journal.enter(&self.netd, group, Phase::Switching).await?;
-        for service in self.services(Side::Netd, group).await? {
-            // A rollback must not lead to one of the steps.
-            self.update(Side::Netd, &service.id, |it| {
-                spec::set_label(it, spec::MOVED, Some("true"))
-            })
-            .await?;
+        // From the next step on netd accepts updates.
+        for member in group.services.values_mut() {
+            member.entry.is_moving = false;
+            if member.is_loose || member.is_followed {
+                member.entry.nodes.clear();
+            }
         }
         journal.enter(&self.netd, group, Phase::Moved).await?;
         if matches!(guarded, Err(Error::Diverged(_))) {

@@ -48,7 +48,7 @@ impl Migration {
                 .on::<Option<PathBuf>>(&machine.node, Step::KeepLogs(tasks.clone()))
                 .await?
         {
-            (self.report)(format!(
+            self.note(format!(
                 "{}: the logs of the swarm's tasks stay in {}",
                 machine.node.name,
                 path.display()

@@ -43,7 +43,7 @@ impl Migration {
             let own = self.services(Side::Netd, group).await?;
             let (survey, brief) = (self.survey().await?, self.with_timeout(TIMEOUT));
             let swarm = Side::Swarm(survey.manager());
-            if own.iter().all(|it| spec::is_moving(&it.spec)) {
+            if group.is_moving(&own) {
                 brief.leave_ports(&survey, group).await?;
             } else if self.can_replace(Side::Netd, swarm, group).await? {
                 brief

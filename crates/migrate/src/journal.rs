@@ -1,26 +1,15 @@
-//! The record of a takeover. It is a config of netd's cluster, so any manager can go on.
-//!
-//! Configs cannot change: each write creates `netd-migrate.N` with the next number, and then removes the one before.
+//! The progress of a takeover. It is a part of the managers' record, so any manager can go on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use api::Client;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use model::spec::{
-    BORROWED_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, RETURNING_LABEL, SwarmClaim,
-};
+use api::{Client, NodeApi as _};
+use model::spec::{MovedService, SwarmClaim, TakeoverRecord};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use crate::code::Code;
-use crate::engine::Call;
 use crate::error::{Error, Result};
-use crate::objects::{Object, list, text};
-
-/// The start of the names of its configs.
-pub const JOURNAL_PREFIX: &str = "netd-migrate.";
+use crate::objects::{Object, list};
 
 /// The progress of a group.
 ///
@@ -51,7 +40,7 @@ pub enum Phase {
 pub(crate) struct Journal {
     #[serde(skip)]
     number: u64,
-    /// The parts of [`IN_SWARM_LABEL`] as this command has found them, by the IDs of services; those of none under an empty one.
+    /// The claims as this command has found them, by the IDs of services; those of none under an empty one.
     #[serde(skip)]
     pub(crate) claims: BTreeMap<String, Vec<SwarmClaim>>,
     /// The sockets of the swarm's daemons, by the IDs of their nodes in netd.
@@ -107,6 +96,12 @@ pub(crate) struct Member {
     /// Whether it has no data there, and stays only during a move, for its ports or its reservations.
     #[serde(default)]
     pub(crate) is_loose: bool,
+    /// Whether it stays there only for unnamed volumes, which netd follows by itself once a task has started with them.
+    #[serde(default)]
+    pub(crate) is_followed: bool,
+    /// Its entry in the managers' record.
+    #[serde(skip)]
+    pub(crate) entry: MovedService,
     pub(crate) volumes: BTreeSet<VolumeCopy>,
     /// Those that its tasks have had, by node and name in dockerd.
     #[serde(default)]
@@ -130,6 +125,9 @@ pub(crate) struct Member {
     pub(crate) image: Option<String>,
     /// The ID of the image that its tasks have run in the swarm.
     pub(crate) image_id: Option<String>,
+    /// The identity of that image, which holds in both of dockerd's stores.
+    #[serde(default)]
+    pub(crate) image_identity: Option<String>,
     /// A hash of its spec in the swarm, which parking does not change.
     pub(crate) origin: u64,
     /// A hash of its spec in netd as the move has written it.
@@ -201,6 +199,12 @@ impl Group {
             )
     }
 
+    /// Whether these services of netd have been created by a move that has not ended.
+    pub(crate) fn is_moving(&self, own: &[Object]) -> bool {
+        own.iter()
+            .all(|service| self.services[service.name()].entry.is_moving)
+    }
+
     pub(crate) fn has_started_on(&self, node: &str) -> bool {
         self.services
             .values()
@@ -217,25 +221,33 @@ impl Group {
 
 impl Journal {
     pub(crate) async fn read(netd: &Client) -> Result<Self> {
-        let Some((number, id)) = versions(netd).await?.pop_last() else {
-            return Ok(Self::default());
+        let record = netd.takeover().await?.unwrap_or_default();
+        let mut journal = Self {
+            number: record.number,
+            claims: [(String::new(), record.claims.into_iter().collect())].into(),
+            ..Self::parse(&record.journal)?
         };
-        let config: Object = Call::get(format!("/configs/{id}")).to(netd).await?;
-        let content = STANDARD
-            .decode(text(&config.spec["Data"]))
-            .unwrap_or_default();
-        let claims = SwarmClaim::read_all(text(&config.spec["Labels"][IN_SWARM_LABEL]));
-        Ok(Self {
-            number,
-            claims: [(String::new(), claims.collect())].into(),
-            ..serde_json::from_slice(&content)?
-        })
+        for (name, member) in journal
+            .groups
+            .iter_mut()
+            .flat_map(|group| &mut group.services)
+        {
+            member.entry = record.services.get(name).cloned().unwrap_or_default();
+        }
+        Ok(journal)
+    }
+
+    /// A record that has come from labels of services alone has no journal.
+    pub(crate) fn parse(text: &str) -> Result<Self> {
+        if text.is_empty() {
+            return Ok(Self::default());
+        }
+        Ok(serde_json::from_str(text)?)
     }
 
     /// Counts a version as its own whose answer has not arrived. Only a command with the hold may do that.
     pub(crate) async fn catch_up(&mut self, netd: &Client) -> Result<()> {
-        let newest = versions(netd).await?.pop_last();
-        self.number = self.number.max(newest.map_or(0, |it| it.0));
+        self.number = netd.takeover().await?.map_or(0, |record| record.number);
         Ok(())
     }
 
@@ -271,7 +283,8 @@ impl Journal {
         // A service that both clusters had lost has come again. The earlier record only keeps its volumes.
         for earlier in &mut self.groups {
             for name in group.services.keys() {
-                if let Some(member) = earlier.services.remove(name) {
+                if let Some(mut member) = earlier.services.remove(name) {
+                    member.entry = MovedService::default();
                     let former = format!("{name} ({})", member.id);
                     earlier.services.insert(former, member);
                 }
@@ -291,79 +304,53 @@ impl Journal {
         self.write(netd).await
     }
 
-    /// Managers let only a journal without claims go.
-    pub(crate) async fn remove(self, netd: &Client) -> Result<()> {
-        let mut empty = Self {
-            number: self.number,
-            ..Self::default()
-        };
-        empty.write(netd).await?;
-        for id in versions(netd).await?.values() {
-            Call::delete(format!("/configs/{id}"))
-                .to::<Value>(netd)
-                .await?;
-        }
-        Ok(())
-    }
-
     pub(crate) async fn write(&mut self, netd: &Client) -> Result<()> {
-        let earlier = versions(netd).await?;
-        if earlier.keys().any(|it| *it > self.number) {
+        if !netd.write_takeover(&self.next_record()?).await? {
             return Err(Error::blocked(
                 Code::Concurrent,
                 "another `netctl migrate` has changed the journal",
             ));
         }
-        let is_open = !self.is_final && !self.groups.is_empty();
+        self.number += 1;
+        Ok(())
+    }
+
+    fn next_record(&self) -> Result<TakeoverRecord> {
         // A Compose file may state the name that an unnamed volume has got at a return.
         let renamed = self
             .groups
             .iter()
             .flat_map(Group::volumes)
-            .filter(|it| it.source != it.name)
-            .map(|it| SwarmClaim::Volume(it.source.clone()));
+            .filter(|copy| copy.source != copy.name);
+        let renamed = renamed.map(|copy| SwarmClaim::Volume(copy.source.clone()));
         let in_swarm = self
             .claims
             .iter()
-            .filter(|it| !self.has_moved(it.0))
-            .flat_map(|it| it.1)
-            .cloned()
-            .chain(renamed)
-            .map(|it| it.to_string());
-        let borrowed = self
-            .groups
-            .iter()
-            .filter(|_| is_open)
-            .flat_map(Group::volumes);
-        let leaving = self.groups.iter().filter(|it| it.is_leaving && is_open);
-        let returning = leaving.clone().flat_map(Group::volumes);
-        let leaving = leaving.flat_map(|it| it.services.keys().map(String::as_str));
-        let labels = json!({
-            LEAVING_LABEL: Vec::from_iter(leaving).join(","),
-            RETURNING_LABEL: Vec::from_iter(BTreeSet::from_iter(returning.map(|it| &*it.name))).join(","),
-            JOURNAL_LABEL: is_open.to_string(),
-            IN_SWARM_LABEL: Vec::from_iter(BTreeSet::from_iter(in_swarm)).join(","),
-            BORROWED_LABEL: Vec::from_iter(BTreeSet::from_iter(borrowed.map(|it| &it.name).chain(&self.devices).map(String::as_str))).join(","),
-        });
-        let spec = json!({"Name": format!("{JOURNAL_PREFIX}{}", self.number + 1), "Labels": labels, "Data": STANDARD.encode(serde_json::to_vec(self)?)});
-        Call::post("/configs/create", spec)
-            .to::<Value>(netd)
-            .await?;
-        self.number += 1;
-        for id in earlier.values() {
-            Call::delete(format!("/configs/{id}"))
-                .to::<Value>(netd)
-                .await?;
-        }
-        Ok(())
+            .filter(|(service, _)| !self.has_moved(service));
+        let open = || self.groups.iter().filter(|_| !self.is_final);
+        let leaving = || open().filter(|group| group.is_leaving);
+        let name = |copy: &VolumeCopy| copy.name.clone();
+        let members = self.groups.iter().flat_map(|group| &group.services);
+        Ok(TakeoverRecord {
+            number: self.number + 1,
+            journal: serde_json::to_string(self)?,
+            claims: in_swarm
+                .flat_map(|(_, claims)| claims)
+                .cloned()
+                .chain(renamed)
+                .collect(),
+            borrowed: open()
+                .flat_map(Group::volumes)
+                .map(name)
+                .chain(self.devices.iter().cloned())
+                .collect(),
+            leaving: leaving()
+                .flat_map(|group| group.services.keys().cloned())
+                .collect(),
+            returning: leaving().flat_map(Group::volumes).map(name).collect(),
+            services: members
+                .map(|(name, member)| (name.clone(), member.entry.clone()))
+                .collect(),
+        })
     }
-}
-
-/// The IDs of the journal's configs, by number.
-async fn versions(netd: &Client) -> Result<BTreeMap<u64, String>> {
-    let configs: Vec<Object> = Call::get("/configs").to(netd).await?;
-    Ok(configs
-        .into_iter()
-        .filter_map(|it| Some((it.name().strip_prefix(JOURNAL_PREFIX)?.parse().ok()?, it.id)))
-        .collect())
 }

@@ -26,7 +26,9 @@ mod forget;
 mod forward;
 mod guards;
 mod holders;
+mod identity;
 mod ignored;
+mod images;
 mod interrupt;
 mod journal;
 mod listeners;
@@ -55,10 +57,10 @@ pub use claims::{LiveClaims, live_claims};
 pub use code::Code;
 pub use error::Error;
 pub use finding::{Finding, Ignore, IgnoreError, Remarks};
-pub use journal::{JOURNAL_PREFIX, Phase};
+pub use journal::Phase;
 #[cfg(target_os = "linux")]
 pub use node::serve;
-pub use plan::{GroupPlan, Plan, ServicePlan};
+pub use plan::{Downtime, GroupPlan, Plan, ServicePlan};
 #[cfg(target_os = "linux")]
 pub use restore::returned;
 pub use session::{Migration, Options};

@@ -4,6 +4,7 @@ mod containers;
 mod facts;
 mod files;
 mod firewall;
+mod images;
 mod raft;
 mod routing;
 mod scripts;
@@ -14,7 +15,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use api::{Client, ImagePull, ImageTag, NodeApi, PullEvent, VolumeSpec};
+use api::{Client, NodeApi, VolumeSpec};
 use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::sync::Mutex;
@@ -24,7 +25,7 @@ use crate::code::Code;
 use crate::engine::Call;
 use crate::error::{Error, Result, found};
 use crate::holders::{hold_volume, start_holder};
-use crate::objects::{Container, Volume, items, list, text};
+use crate::objects::{Container, Volume, list, text};
 use crate::spec::MOVED;
 use crate::spellings::Spellings;
 use crate::step::{Obstructed, Request, Step};
@@ -82,10 +83,10 @@ async fn execute(node: Daemons<'_>, client: Client, step: Step) -> Result<Value>
         Step::Pull(image) => json!(node.pull(&image).await?),
         Step::Load {
             id,
-            name,
+            source,
             replaces,
             is_served,
-        } => json!(node.load(&id, name, replaces, is_served).await?),
+        } => json!(node.load(&id, &source, replaces, is_served).await?),
         Step::Untag(name) => json!(node.untag(&name).await?),
         Step::Hold { name, service } => json!(node.hold(&name, service).await?),
         Step::Reserve { name, service } => json!(node.reserve(&name, service).await?),
@@ -179,71 +180,6 @@ impl Daemons<'_> {
         };
         let place = self.directory("moved-files").await?.join(name);
         blocking(guard.mountpoint, move |it| files::seal(it, &place)).await
-    }
-
-    async fn pull(&self, image: &ImagePull) -> Result<Option<String>> {
-        if found(self.netd.image(&image.name).await)?.is_some() {
-            return Ok(None);
-        }
-        let mut events = self.netd.pull_image(image).await?;
-        while let Some(event) = events.next().await? {
-            match event {
-                PullEvent::Progress(_) => {}
-                PullEvent::Done(_) => return Ok(None),
-                PullEvent::Failed(error) => return Ok(Some(error.message)),
-            }
-        }
-        Ok(Some("the pull has ended early".to_owned()))
-    }
-
-    async fn load(
-        &self,
-        id: &str,
-        name: String,
-        replaces: bool,
-        is_served: bool,
-    ) -> Result<String> {
-        let digest = self.copy_image(id).await?.digest;
-        // Tasks may run an older image than the name stands for.
-        let inspect = |it: &str| Call::get(format!("/images/{it}/json"));
-        let named: Value = match found(inspect(&name).to(&self.dockerd).await)? {
-            Some(named) => named,
-            None => inspect(id).to(&self.dockerd).await?,
-        };
-        let own = found(self.netd.image(&name).await)?;
-        // A tag on a manager would hide later images of a registry. One from an earlier copy passes for the registry's.
-        let is_needed = !is_served || items(&named["RepoDigests"]).is_empty();
-        if own.map_or(is_needed, |it| {
-            replaces && (is_needed || !text(&named["Id"]).ends_with(&it.id))
-        }) {
-            let image = self.copy_image(text(&named["Id"])).await?;
-            self.netd.tag_image(&image.id, &ImageTag { name }).await?;
-        }
-        Ok(digest)
-    }
-
-    async fn untag(&self, name: &str) -> Result<()> {
-        let Some(own) = found(self.netd.image(name).await)? else {
-            return Ok(());
-        };
-        let original = Call::get(format!("/images/{}/json", own.id))
-            .to::<Value>(&self.dockerd)
-            .await;
-        if found(original)?.is_some() {
-            self.netd.remove_image(name, false).await?;
-        }
-        Ok(())
-    }
-
-    async fn copy_image(&self, id: &str) -> Result<api::Image> {
-        if let Some(known) = found(self.netd.image(id).await)? {
-            return Ok(known);
-        }
-        let archive = Call::get(format!("/images/{id}/get"))
-            .download(&self.dockerd)
-            .await?;
-        let loaded = self.netd.load_images(archive).await?.pop();
-        loaded.ok_or_else(|| Error::EmptyArchive(id.to_owned()))
     }
 
     async fn scripts(&self, names: Vec<String>, is_return: bool) -> Result<Vec<String>> {
@@ -465,7 +401,13 @@ async fn retire(socket: &Path) -> Result<Option<String>> {
             "{others} would stop with it: let them require netd.service instead, and repeat this command"
         )));
     }
-    run(SCRIPT).await.map(|_| None)
+    // The snap has other units, and `mask` refuses a unit that was written by hand.
+    let failure = run(SCRIPT).await.err();
+    Ok(failure.map(|error| {
+        format!(
+            "its units cannot be masked ({error}): keep it from starting, stop it, and restart netd"
+        )
+    }))
 }
 
 /// Works on a path outside the runtime's threads.

@@ -1,15 +1,16 @@
 //! The order in which the services of a group stop: a client may still write when it gets its signal.
 //!
-//! An idle client need not show its server. So where two services may each be the other's client, the operator decides.
+//! Known clients stop before their servers. Otherwise proxies stop first, and services with data last. `--stop-order` overrides both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::journal::Group;
-use crate::objects::list;
 
 /// The order of services that are not known to be each other's clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
+    /// It has published ports and Docker's socket, by which it finds its servers.
+    Proxy,
     /// It has neither ports nor data.
     Client,
     WithoutData,
@@ -24,8 +25,6 @@ pub(crate) struct Role {
     pub(crate) rank: Rank,
     /// Those of which it is known to be a client.
     pub(crate) servers: BTreeSet<String>,
-    /// Those of which it may be one.
-    pub(crate) reachable: BTreeSet<String>,
 }
 
 /// The names of the services in each step.
@@ -69,12 +68,6 @@ impl Roles {
         self.needed[client].contains(server) && !self.needed[server].contains(client)
     }
 
-    /// A database may name its application, for a callback.
-    fn is_sure_client(&self, client: &str, server: &str) -> bool {
-        let rank = self.all[client].rank;
-        self.precedes(client, server) && rank <= self.all[server].rank && rank != Rank::Backend
-    }
-
     /// Clients stop before their servers. Otherwise, and within a cycle, ranks decide. The `stated` services are last.
     pub(crate) fn stops(&self, stated: &[String]) -> Stops {
         let (mut left, mut stops) = (BTreeMap::from_iter(&self.all), Stops::new());
@@ -99,37 +92,23 @@ impl Roles {
         }
     }
 
-    /// The first service that may stop before a client's last write, with an obstacle.
-    pub(crate) fn doubt(&self, stated: &[String]) -> Option<(String, String)> {
-        let stops = self.stops(stated);
-        let is_safe = |first: &String, later: &String| {
-            if stated.contains(first) && stated.contains(later) {
-                !self.is_sure_client(later, first)
-            } else {
-                !self.all[later].reachable.contains(first) || self.is_sure_client(first, later)
-            }
+    /// The services with data whose order among each other is neither known nor `stated`.
+    pub(crate) fn unordered(&self, stated: &[String]) -> BTreeSet<&String> {
+        let with_data = || {
+            self.all
+                .iter()
+                .filter(|(_, role)| role.rank >= Rank::WithData)
+                .map(|(name, _)| name)
         };
-        let pairs = stops.iter().enumerate().flat_map(|(index, step)| {
-            let rest = stops[index..].iter().flatten();
-            step.iter()
-                .flat_map(move |first| rest.clone().map(move |later| (first, later)))
-        });
-        let doubtful = Vec::from_iter(pairs.filter(|it| it.0 != it.1 && !is_safe(it.0, it.1)));
-        let first = doubtful.first()?.0;
-        let clients = list(doubtful.iter().filter(|it| it.0 == first).map(|it| it.1));
-        let servers = self.stops(&[]).into_iter().flatten();
-        let proposed = Vec::from_iter(servers.filter(|it| self.all[it].rank != Rank::Client));
-        let reason = format!(
-            "{clients} may still write to it after it has stopped, and that would be lost; the order is {}: state one with clients before their servers, such as `--stop-order {}`",
-            Vec::from_iter(
-                stops
-                    .iter()
-                    .map(|it| Vec::from_iter(it.iter().cloned()).join(" with "))
-            )
-            .join(", then "),
-            proposed.join(",")
-        );
-        Some((first.clone(), reason))
+        let is_ordered = |one: &String, other: &String| {
+            self.precedes(one, other)
+                || self.precedes(other, one)
+                || stated.contains(one)
+                || stated.contains(other)
+        };
+        with_data()
+            .filter(|one| with_data().any(|other| other != *one && !is_ordered(one, other)))
+            .collect()
     }
 }
 
@@ -169,19 +148,18 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::objects::list;
 
     fn names(text: &str) -> Vec<String> {
         text.split_whitespace().map(str::to_owned).collect()
     }
 
-    /// Each service has its name, its rank and its servers. All share a network.
+    /// Each service has its name, its rank and its servers.
     fn roles(services: &[(&str, Rank, &str)]) -> Roles {
-        let servers = services.iter().filter(|it| it.1 != Rank::Client);
         let role = |(name, rank, known): &(&str, Rank, &str)| {
             let role = Role {
                 rank: *rank,
                 servers: names(known).into_iter().collect(),
-                reachable: servers.clone().map(|it| it.0.to_owned()).collect(),
             };
             ((*name).to_owned(), role)
         };
@@ -190,10 +168,6 @@ mod tests {
 
     fn order(services: &[(&str, Rank, &str)]) -> Vec<String> {
         roles(services).stops(&[]).iter().map(list).collect()
-    }
-
-    fn doubted(services: &[(&str, Rank, &str)], stated: &str) -> Option<String> {
-        roles(services).doubt(&names(stated)).map(|it| it.0)
     }
 
     #[test]
@@ -220,10 +194,9 @@ mod tests {
     }
 
     #[test]
-    fn a_cycle_stops_by_rank_and_is_in_doubt() {
+    fn a_cycle_stops_by_rank() {
         let services = [("app", Rank::WithData, "db"), ("db", Rank::Backend, "app")];
         assert_eq!(order(&services), ["app", "db"]);
-        assert_eq!(doubted(&services, "").unwrap(), "app");
         let services = [
             ("db", Rank::WithData, "web"),
             ("pooler", Rank::WithoutData, "db"),
@@ -233,29 +206,21 @@ mod tests {
     }
 
     #[test]
-    fn a_known_chain_needs_no_statement() {
+    fn without_a_known_relation_a_proxy_stops_first_and_data_last() {
         let services = [
-            ("app", Rank::WithoutData, "db"),
+            ("app", Rank::WithoutData, ""),
+            ("cache", Rank::Backend, ""),
             ("db", Rank::Backend, ""),
-            ("web", Rank::WithoutData, "app"),
-            ("worker", Rank::Client, ""),
+            ("proxy", Rank::Proxy, ""),
         ];
-        assert_eq!(doubted(&services, ""), None);
-        // Neither a forgotten server nor a reversed list passes.
-        assert_eq!(doubted(&services, "web app").unwrap(), "db");
-        assert_eq!(doubted(&services, "db app web").unwrap(), "db");
-    }
-
-    #[test]
-    fn servers_without_a_known_relation_need_a_statement() {
-        let services = [("app", Rank::Backend, ""), ("db", Rank::WithData, "")];
-        let reason = roles(&services).doubt(&[]).unwrap().1;
-        assert!(reason.contains("--stop-order db,app`"), "{reason}");
-        assert_eq!(doubted(&services, "app db"), None);
-        let stops = roles(&services).stops(&names("app other db"));
-        assert_eq!(Vec::from_iter(stops.iter().map(list)), ["app", "db"]);
-        let callback = [("app", Rank::WithoutData, ""), ("db", Rank::Backend, "app")];
-        assert_eq!(doubted(&callback, "").unwrap(), "db");
-        assert_eq!(doubted(&callback, "app db"), None);
+        assert_eq!(order(&services), ["proxy", "app", "cache, db"]);
+        let roles = roles(&services);
+        assert_eq!(list(roles.unordered(&[])), "cache, db");
+        let stated = names("db other app");
+        assert_eq!(
+            Vec::from_iter(roles.stops(&stated).iter().map(list)),
+            ["proxy", "cache", "db", "app"]
+        );
+        assert!(roles.unordered(&stated).is_empty());
     }
 }

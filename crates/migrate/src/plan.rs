@@ -1,5 +1,6 @@
 //! Groups of services, and the differences and obstacles of a move. Nothing here changes either cluster.
 
+mod downtime;
 mod networks;
 mod nodes;
 mod readings;
@@ -11,6 +12,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
+pub use self::downtime::Downtime;
 pub(crate) use self::networks::{is_leftover, network_conflict, subnets};
 pub(crate) use self::nodes::{check_autolock, check_doctors, check_hosts, split_watchers};
 use self::readings::Readings;
@@ -55,6 +57,8 @@ pub struct GroupPlan {
     pub phase: Phase,
     /// Whether they are down during a move.
     pub stops_first: bool,
+    /// The time for which they would be down; `None` if there is no pause, or their move has begun.
+    pub downtime: Option<Downtime>,
     /// The services in each step of their stop.
     pub stop_order: Vec<BTreeSet<String>>,
     /// Their services.
@@ -86,23 +90,6 @@ impl Plan {
         });
         self.remarks
             .blockers
-            .iter()
-            .cloned()
-            .chain(of_services)
-            .collect()
-    }
-
-    /// The notes of all levels, in the same form.
-    pub(crate) fn notes(&self) -> Vec<String> {
-        let of_services = self.services().flat_map(|service| {
-            service
-                .remarks
-                .notes
-                .iter()
-                .map(|note| format!("{}: {note}", service.name))
-        });
-        self.remarks
-            .notes
             .iter()
             .cloned()
             .chain(of_services)
@@ -392,13 +379,13 @@ fn decide(survey: &Survey, readings: &Readings, groups: &mut [Group], options: &
         next: next(groups, survey),
     };
     for group in groups {
-        let mut doubt = None;
         if group.phase == Phase::Swarm {
             let roles = servers::roles(survey, &readings.listeners, group);
             group.stops = roles.stops(&options.stop_order);
-            doubt = roles
-                .doubt(&options.stop_order)
-                .filter(|_| group.stops_first);
+            let unordered = list(roles.unordered(&options.stop_order));
+            if !unordered.is_empty() {
+                plan.remarks.add(Code::Order, format!("nothing shows whether one of {unordered} writes to another: if so, name the client before its server in --stop-order"));
+            }
             for reason in split_volumes(group, survey) {
                 plan.remarks.add(Code::SplitVolume, reason);
             }
@@ -420,9 +407,6 @@ fn decide(survey: &Survey, readings: &Readings, groups: &mut [Group], options: &
                 .filter(|_| group.phase == Phase::Swarm)
             {
                 remarks = examine_service(service, survey, readings, group);
-                if let Some((_, reason)) = doubt.take_if(|(server, _)| server == name) {
-                    remarks.add(Code::Order, reason);
-                }
                 remarks.accept(&options.ignore);
             }
             all.push(ServicePlan {
@@ -436,6 +420,8 @@ fn decide(survey: &Survey, readings: &Readings, groups: &mut [Group], options: &
             stacks: group.stacks.clone(),
             phase: group.phase,
             stops_first: group.stops_first,
+            downtime: (group.stops_first && group.phase == Phase::Swarm)
+                .then(|| downtime::of(group, survey)),
             stop_order: group.stops.clone(),
             services: all,
         });

@@ -3,10 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::cluster::NetworkSpec;
-use api::{ImagePull, NodeApi as _};
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 
 use crate::code::Code;
@@ -97,7 +93,11 @@ impl Migration {
             let name = text(&spec::container(&service.spec)["Image"]);
             let key = (
                 name,
-                BTreeSet::from_iter(survey.tasks(&service.id).map(|(_, it)| &it.image_id)),
+                BTreeSet::from_iter(
+                    survey
+                        .tasks(&service.id)
+                        .map(|(machine, task)| machine.image_of(task)),
+                ),
             );
             if !images.contains_key(&key) {
                 images.insert(
@@ -183,12 +183,12 @@ impl Migration {
             for (label, value) in theirs.spec["Labels"].as_object().into_iter().flatten() {
                 let known = &spec["Labels"][label];
                 if known.is_null() {
-                    (self.report)(format!(
+                    self.note(format!(
                         "node {} does not get {label}={value} after the first move, which could stop tasks: see `netctl node update --label-add`",
                         machine.node.name
                     ));
                 } else if known != value {
-                    (self.report)(format!(
+                    self.note(format!(
                         "node {} keeps {label}={known} in netd, and has {value} in the swarm",
                         machine.node.name
                     ));
@@ -198,7 +198,7 @@ impl Migration {
             if survey.own.is_empty() && theirs.spec["Availability"] == "drain" {
                 spec["Availability"] = theirs.spec["Availability"].clone();
             } else if spec["Availability"] != theirs.spec["Availability"] {
-                (self.report)(format!(
+                self.note(format!(
                     "node {} stays {} in netd, and is {} in the swarm",
                     machine.node.name, spec["Availability"], theirs.spec["Availability"]
                 ));
@@ -243,7 +243,7 @@ impl Migration {
                 spec["Data"] = json!(data);
                 self.copy_data("secret", spec).await?;
             } else if spec["Driver"].is_object() {
-                (self.report)(format!(
+                self.note(format!(
                     "secret {name} comes from a plugin, and is not copied"
                 ));
             } else if self.named("secret", name).await?.is_none() {
@@ -300,7 +300,7 @@ impl Migration {
         for (theirs, own) in theirs.iter().zip(own) {
             let [theirs, own] = [theirs, own].map(|it| text(&it["Gateway"]));
             if !theirs.is_empty() && theirs != own {
-                (self.report)(format!(
+                self.note(format!(
                     "network {name} has the gateway {own} in netd, and {theirs} in the swarm"
                 ));
             }
@@ -357,106 +357,6 @@ impl Migration {
             other => other.map(drop),
         }
     }
-
-    /// Returns the name under which netd has a service's image, if that is another. Only a pull keeps the registry's digest.
-    async fn copy_image(
-        &self,
-        survey: &Survey,
-        service: &Object,
-        secrets: &Secrets,
-    ) -> Result<Option<String>> {
-        let name = text(&spec::container(&service.spec)["Image"]);
-        let inspect = async |it: &Machine, name: &str| {
-            found(
-                self.dockerd::<Value>(&it.node, Call::get(format!("/images/{name}/json")))
-                    .await,
-            )
-        };
-        let mut ids =
-            BTreeSet::from_iter(survey.tasks(&service.id).map(|(_, it)| it.image_id.clone()));
-        let running = ids.first().filter(|_| ids.len() == 1).cloned();
-        let (mut holders, mut is_pulled) = (Vec::new(), false);
-        for (_, machine) in survey.members() {
-            if let Some(image) = inspect(machine, running.as_deref().unwrap_or(name)).await? {
-                ids.insert(text(&image["Id"]).to_owned());
-                holders.push(&machine.node);
-                is_pulled |= !items(&image["RepoDigests"]).is_empty();
-            }
-        }
-        let (tag, digest) = name.split_once('@').unwrap_or((name, ""));
-        if !digest.is_empty() {
-            let pull = pull_request(name, secrets.logins.get(&service.id));
-            let errors = try_join_all(
-                holders
-                    .iter()
-                    .map(|it| self.on::<Option<String>>(it, Step::Pull(pull.clone()))),
-            )
-            .await?;
-            let Some(error) = errors.into_iter().flatten().next() else {
-                return Ok(None);
-            };
-            (self.report)(format!(
-                "{tag} comes from dockerd, under another digest: {error}"
-            ));
-        }
-        if ids.len() > 1 {
-            let nodes = list(holders.iter().map(|it| &it.name));
-            return Err(Error::blocked(
-                Code::MixedImages,
-                format!(
-                    "{tag} is not the same image on {nodes}: load one on all nodes, and run `docker service update --force {}`",
-                    service.name()
-                ),
-            ));
-        }
-        let Some(id) = ids.first() else {
-            return Ok(None);
-        };
-        let replaces = self.may_replace(survey, tag, id).await?;
-        // A deploy would resolve the tag to the older image of another node.
-        let users = survey.services.iter().filter(|it| has_tag(it, tag));
-        let busy = Vec::from_iter(
-            users
-                .flat_map(|it| survey.tasks(&it.id))
-                .map(|it| &it.0.node),
-        );
-        let nodes = survey.members().map(|it| &it.1.node);
-        for node in nodes.filter(|it| replaces && !holders.contains(it) && !busy.contains(it)) {
-            self.on::<()>(node, Step::Untag(tag.to_owned())).await?;
-        }
-        // The swarm falls back on the node's image, as one that was pulled by hand, or has got another tag.
-        let lookup = Call::get(format!("/distribution/{tag}/json"))
-            .with_login(secrets.logins.get(&service.id));
-        let is_served =
-            !is_pulled || !digest.is_empty() || lookup.to::<Value>(&self.netd).await.is_ok();
-        let load = |it| {
-            self.on::<String>(
-                it,
-                Step::Load {
-                    id: id.clone(),
-                    name: tag.to_owned(),
-                    replaces,
-                    is_served,
-                },
-            )
-        };
-        Ok(try_join_all(holders.into_iter().map(load))
-            .await?
-            .first()
-            .map(|digest| format!("{tag}@{digest}")))
-    }
-
-    /// Whether no service of netd has this tag. Otherwise it has to stand for the image `id` there, too.
-    async fn may_replace(&self, survey: &Survey, tag: &str, id: &str) -> Result<bool> {
-        let Some(user) = survey.own.iter().find(|it| has_tag(it, tag)) else {
-            return Ok(true);
-        };
-        let mut remarks = Remarks::default();
-        if found(self.netd.image(tag).await)?.is_some_and(|it| !id.ends_with(&it.id)) {
-            remarks.add(Code::Images, format!("netd has another {tag}, for {}, and the next deploy would run that: give one of them another tag", user.name()));
-        }
-        self.refuse(remarks).map(|()| false)
-    }
 }
 
 /// The IDs of the networks, secrets and configs of services.
@@ -471,27 +371,4 @@ fn used_ids<'a>(services: impl Iterator<Item = &'a Object>) -> BTreeSet<&'a str>
     });
     ids.flat_map(|(all, key)| all.iter().map(move |it| text(&it[key])))
         .collect()
-}
-
-fn pull_request(name: &str, login: Option<&String>) -> ImagePull {
-    let login = login.and_then(|it| URL_SAFE_NO_PAD.decode(it.trim_end_matches('=')).ok());
-    let login: Value = serde_json::from_slice(&login.unwrap_or_default()).unwrap_or_default();
-    let (user, password) = login["identitytoken"]
-        .as_str()
-        .map_or((text(&login["username"]), text(&login["password"])), |it| {
-            ("<token>", it)
-        });
-    ImagePull {
-        name: name.to_owned(),
-        user: user.to_owned(),
-        password: password.to_owned(),
-        ..ImagePull::default()
-    }
-}
-
-fn has_tag(service: &Object, tag: &str) -> bool {
-    text(&spec::container(&service.spec)["Image"])
-        .split('@')
-        .next()
-        == Some(tag)
 }

@@ -25,8 +25,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// When that dockerd is in a swarm, and is stopped or cannot list its services.
-pub async fn returned(journal: &[u8]) -> Result<(Option<Returned>, Vec<String>)> {
-    let mut journal: Journal = serde_json::from_slice(journal)?;
+pub async fn returned(journal: &str) -> Result<(Option<Returned>, Vec<String>)> {
+    let mut journal = Journal::parse(journal)?;
     if journal.is_final || journal.groups.is_empty() {
         return Ok((None, Vec::new()));
     }
@@ -57,7 +57,7 @@ pub async fn returned(journal: &[u8]) -> Result<(Option<Returned>, Vec<String>)>
     let returned = Returned {
         services: names.cloned().collect(),
         volumes: volumes.map(|it| it.name.clone()).collect(),
-        journal: serde_json::to_vec(&journal)?,
+        journal: serde_json::to_string(&journal)?,
     };
     warnings.push(format!(
         "{} is left out: the swarm runs it again",
@@ -147,11 +147,11 @@ mod tests {
         let mut journal = Journal::default();
         journal.groups.push(Group::default());
         journal.roots.insert(root.path().to_owned());
-        let journal = serde_json::to_vec(&journal).unwrap();
+        let journal = serde_json::to_string(&journal).unwrap();
         assert!(matches!(returned(&journal).await, Ok((None, it)) if it.len() == 1));
         fs::create_dir(root.path().join("swarm")).unwrap();
         fs::write(root.path().join(MEMBERSHIP), "{}").unwrap();
         assert!(matches!(returned(&journal).await, Err(Error::Blocked(_))));
-        assert!(matches!(returned(b"{").await, Err(Error::Malformed(_))));
+        assert!(matches!(returned("{").await, Err(Error::Malformed(_))));
     }
 }

@@ -1,5 +1,6 @@
 //! The connection of one command to both clusters.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -54,6 +55,8 @@ pub struct Migration {
     pub(crate) report: fn(String),
     /// The ID under which this command keeps others out.
     hold: watch::Sender<Option<String>>,
+    /// The notes that have been reported.
+    noted: watch::Sender<BTreeSet<String>>,
     /// The time for which a wait accepts faults in place of answers.
     silence: Duration,
 }
@@ -67,6 +70,7 @@ impl Migration {
             options,
             report,
             hold: watch::Sender::default(),
+            noted: watch::Sender::default(),
             silence: Duration::MAX,
         }
     }
@@ -80,6 +84,7 @@ impl Migration {
             },
             report: self.report,
             hold: self.hold.clone(),
+            noted: self.noted.clone(),
             silence: self.silence,
         }
     }
@@ -95,7 +100,18 @@ impl Migration {
     pub(crate) fn quiet(&self) -> Self {
         Self {
             report: drop,
+            noted: watch::Sender::default(),
             ..self.with_timeout(self.options.timeout)
+        }
+    }
+
+    /// Reports a fact, unless this command has done so before.
+    pub(crate) fn note(&self, text: String) {
+        if self
+            .noted
+            .send_if_modified(|noted| noted.insert(text.clone()))
+        {
+            (self.report)(text);
         }
     }
 

@@ -5,7 +5,7 @@ mod fingerprint;
 use std::collections::BTreeSet;
 
 pub(crate) use model::spec::MOVED_LABEL as MOVED;
-use model::spec::{FOLLOWS_TAG_LABEL, STACK_LABEL, STEP_LABEL, clean_path};
+use model::spec::{MovedService, STACK_LABEL, clean_path};
 use serde_json::{Value, json};
 
 pub(crate) use self::fingerprint::{fingerprint, origin};
@@ -212,24 +212,33 @@ fn pins<'a>(
     all.filter_map(pin).collect()
 }
 
-/// The constraints that a service gets in netd.
-pub(crate) fn added_constraints(service: &Object, survey: &Survey, member: &Member) -> Vec<String> {
-    let mut all = pins(
-        "node.hostname",
-        &member.nodes,
-        survey
-            .machines
-            .iter()
-            .map(|it| (&*it.node.name, &*it.node.name)),
-    );
-    all.retain(|pin| constraints(&service.spec).all(|it| translate_constraint(it, survey) != *pin));
-    all
+/// The nodes to which netd has to pin a service: none if its own constraint names the only one, or if all have its files.
+pub(crate) fn pinned_nodes(service: &Object, survey: &Survey, member: &Member) -> BTreeSet<String> {
+    let is_needless = match Vec::from_iter(&member.nodes)[..] {
+        [only] => constraints(&service.spec)
+            .any(|stated| translate_constraint(stated, survey) == format!("node.hostname=={only}")),
+        _ => member.nodes.len() == survey.machines.len(),
+    };
+    if is_needless {
+        BTreeSet::new()
+    } else {
+        member.nodes.clone()
+    }
 }
 
-/// Removes the constraints that a return has added, and these.
-pub(crate) fn unpin(spec: &mut Value, added: &[String]) {
-    let kept = constraints(spec).filter(|it| added.iter().all(|pin| pin != it));
-    spec["TaskTemplate"]["Placement"]["Constraints"] = Value::from_iter(kept);
+/// The entry with which a move begins.
+pub(crate) fn entry(service: &Object, survey: &Survey, member: &Member) -> MovedService {
+    MovedService {
+        is_moving: true,
+        nodes: pinned_nodes(service, survey, member),
+        follows_tag: member.image.is_some()
+            && !text(&container(&service.spec)["Image"]).contains('@'),
+    }
+}
+
+/// Removes the constraints that a return has added.
+pub(crate) fn unpin(spec: &mut Value) {
+    spec["TaskTemplate"]["Placement"]["Constraints"] = Value::from_iter(constraints(spec));
     set_label(spec, PINS, None);
 }
 
@@ -328,10 +337,9 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
     spec["Networks"] = Value::Null;
     let task = &mut spec["TaskTemplate"];
     task["Networks"] = networks.into();
-    let mut all =
-        Vec::from_iter(constraints(&service.spec).map(|it| translate_constraint(it, survey)));
-    all.extend(added_constraints(service, survey, member));
-    task["Placement"]["Constraints"] = all.into();
+    let stated =
+        constraints(&service.spec).map(|constraint| translate_constraint(constraint, survey));
+    task["Placement"]["Constraints"] = stated.collect();
     let container = &mut task["ContainerSpec"];
     container["Mounts"] = mounts(&service.spec).cloned().collect();
     for kind in ["Secret", "Config"] {
@@ -345,52 +353,18 @@ pub(crate) fn translate(service: &Object, survey: &Survey, member: &Member) -> V
     }
     if let Some(image) = &member.image {
         container["Image"] = json!(image);
-        let has_digest = text(&self::container(&service.spec)["Image"]).contains('@');
-        set_label(
-            &mut spec,
-            FOLLOWS_TAG_LABEL,
-            (!has_digest).then_some("true"),
-        );
     }
-    state_unnamed_volumes(&mut spec, member);
     // With the numbers that the swarm has chosen.
     if !items(&service.endpoint["Ports"]).is_empty() {
         spec["EndpointSpec"]["Ports"] = service.endpoint["Ports"].clone();
     }
     set_replicas(&mut spec, member.replicas);
     set_label(&mut spec, PINS, None);
-    set_label(&mut spec, MOVED, Some("false"));
-    set_label(&mut spec, STEP_LABEL, Some("0"));
     rejoin_stack(&mut spec);
-    let added = added_constraints(service, survey, member).join(",");
-    set_label(
-        &mut spec,
-        model::spec::ServiceSpec::ADDED_CONSTRAINTS,
-        Some(&*added).filter(|it| !it.is_empty() && !member.is_loose),
-    );
     if is_job(&spec) && spec["Labels"]["netd.schedule"].is_null() {
         set_label(&mut spec, "netd.schedule", Some("manual"));
     }
     spec
-}
-
-/// Whether netd has a service as a step of a move, and refuses updates of it.
-pub(crate) fn is_moving(spec: &Value) -> bool {
-    spec["Labels"][MOVED] == "false"
-}
-
-/// Unless it is stated, netd takes a `VOLUME` inside another volume for a part of that one.
-fn state_unnamed_volumes(spec: &mut Value, member: &Member) {
-    let mut added = Vec::new();
-    let volumes = member.volumes.iter();
-    for path in volumes.filter_map(|it| it.unnamed_at.as_deref()) {
-        if !mounts(spec).any(|it| is_at(it, path)) {
-            set_mount(spec, json!({"Type": "volume", "Target": path}));
-            added.push(path);
-        }
-    }
-    let label = (!added.is_empty()).then(|| added.join(","));
-    set_label(spec, model::spec::ADDED_MOUNTS_LABEL, label.as_deref());
 }
 
 /// Whether a node of the swarm meets the stated constraints, other than those on addresses.

@@ -49,7 +49,8 @@ pub(crate) enum Step {
     /// Copies the image with this ID from dockerd; returns its digest in netd. It takes the name from another image only if it `replaces` that.
     Load {
         id: String,
-        name: String,
+        /// Its name, and the login with which it is pulled if dockerd cannot export it.
+        source: api::ImagePull,
         replaces: bool,
         /// Whether netd finds the name in a registry, if the image is from one.
         is_served: bool,
@@ -145,6 +146,9 @@ pub(crate) struct Facts {
     pub(crate) volumes: Vec<Volume>,
     /// The sizes of its images that netd lacks, by ID.
     pub(crate) image_bytes: BTreeMap<String, u64>,
+    /// The identities of the images of tasks and holders, by ID.
+    #[serde(default)]
+    pub(crate) image_identities: BTreeMap<String, String>,
     /// The keys of `daemon.json`.
     pub(crate) settings: Vec<String>,
     /// The units of the mounts for which it waits at boot, and netd does not.
@@ -198,8 +202,6 @@ pub(crate) struct Listener {
     pub(crate) local_ports: BTreeSet<u16>,
     /// Those of UDP sockets without a peer, unless the kernel may have chosen them.
     pub(crate) udp_ports: BTreeSet<u16>,
-    /// Whether it has a Unix socket with a path.
-    pub(crate) has_socket_file: bool,
     /// The other ends of its open and recent connections.
     pub(crate) peers: BTreeSet<SocketAddr>,
 }

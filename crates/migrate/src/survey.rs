@@ -34,6 +34,14 @@ impl Machine {
         self.facts.info["Swarm"]["ControlAvailable"] == true
     }
 
+    /// The identity of a container's image, or else its ID in this dockerd.
+    pub(crate) fn image_of<'a>(&'a self, container: &'a Container) -> &'a String {
+        self.facts
+            .image_identities
+            .get(&container.image_id)
+            .unwrap_or(&container.image_id)
+    }
+
     pub(crate) fn volume(&self, name: &str) -> Option<&Volume> {
         self.facts.volumes.iter().find(|it| it.name == name)
     }
@@ -56,6 +64,8 @@ pub(crate) struct Survey {
     pub(crate) ingress: Option<Value>,
     /// The services of netd.
     pub(crate) own: Vec<Object>,
+    /// The names of those that have come from the swarm.
+    pub(crate) moved: BTreeSet<String>,
 }
 
 impl Survey {
@@ -105,7 +115,7 @@ impl Survey {
         machine: &Machine,
     ) -> BTreeMap<String, String> {
         let has_moved = self.own.iter().any(|own| {
-            own.spec["Labels"][model::spec::MOVED_LABEL] == "true"
+            self.moved.contains(own.name())
                 || self.services.iter().any(|it| it.name() == own.name())
         });
         let mut labels = machine.node.spec.labels.clone();
@@ -233,6 +243,11 @@ impl Migration {
         Ok(machines)
     }
 
+    async fn moved_services(&self) -> Result<BTreeSet<String>> {
+        let services = self.netd.takeover().await?.unwrap_or_default().services;
+        Ok(services.into_keys().collect())
+    }
+
     pub(crate) async fn survey(&self) -> Result<Survey> {
         let machines = self.machines().await?;
         let Some(manager) = machines
@@ -298,6 +313,7 @@ impl Migration {
             networks: networks.into_iter().collect(),
             ingress: listed.iter().find(|it| it["Ingress"] == true).cloned(),
             own,
+            moved: self.moved_services().await?,
         })
     }
 }

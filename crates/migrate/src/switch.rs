@@ -7,7 +7,6 @@ use api::cluster::Node;
 use api::{NodeApi as _, Port};
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
-use model::spec::STEP_LABEL;
 use model::steering::Handover;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -99,16 +98,12 @@ impl Migration {
                 .call(side, Call::get(format!("/services/{id}")))
                 .await?;
             edit(&mut service.spec);
+            let mut path = service.update_path("services");
             if matches!(side, Side::Netd) {
-                let step = service.version["Index"].to_string();
-                let is_moving = spec::is_moving(&service.spec);
-                spec::set_label(&mut service.spec, STEP_LABEL, is_moving.then_some(&*step));
+                path += "&takeover=1";
             }
             match self
-                .call::<Value>(
-                    side,
-                    Call::post(service.update_path("services"), service.spec),
-                )
+                .call::<Value>(side, Call::post(path, service.spec))
                 .await
             {
                 Err(Error::Refused { message, .. })

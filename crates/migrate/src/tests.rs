@@ -80,6 +80,7 @@ async fn check_row(Row(command, codes, parts, edit): &Row) -> Result<(), String>
     }
     let (acceptable, lasting): (Vec<_>, Vec<_>) = found
         .iter()
+        .filter(|finding| finding.code.acceptance() != Acceptance::Always)
         .partition(|finding| finding.code.acceptance() != Acceptance::Never);
     for finding in &lasting {
         if run(&[word(finding).parse().unwrap()]).await?.is_empty() {

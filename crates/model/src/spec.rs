@@ -34,10 +34,7 @@ pub use network::{BadNetwork, NetworkSpec, SubnetSpec};
 pub use node::{Availability, NodeSpec, Role};
 pub use placement::{BadConstraint, Constraint, Operator, Placement, Platform};
 pub use service::{BadService, EndpointSpec, MAX_REPLICAS, Mode, PublishSpec, ServiceSpec};
-pub use takeover::{
-    ADDED_MOUNTS_LABEL, BORROWED_LABEL, FOLLOWS_TAG_LABEL, IN_SWARM_LABEL, JOURNAL_LABEL,
-    LEAVING_LABEL, MOVED_LABEL, RETURNING_LABEL, Returned, STEP_LABEL, SwarmClaim,
-};
+pub use takeover::{MOVED_LABEL, MovedService, Returned, SwarmClaim, TakeoverRecord};
 pub use task::{
     DataFile, Health, NetworkUse, Process, Resources, RestartCondition, RestartSpec, TaskSpec,
 };

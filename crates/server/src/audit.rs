@@ -7,8 +7,8 @@ use control::{Node, Service, State, stack_of};
 
 use crate::ThisNode;
 
-/// Operations with the method POST that change nothing that lasts.
-const ROUTINE: [&str; 15] = [
+/// Operations with the method POST that change nothing that lasts, or only the bookkeeping of a command.
+const ROUTINE: [&str; 16] = [
     "attach",
     "attach_container",
     "check_login",
@@ -24,6 +24,7 @@ const ROUTINE: [&str; 15] = [
     "unmoved_volumes",
     "volume_claims",
     "watch",
+    "write_takeover",
 ];
 
 /// A call of an operation.

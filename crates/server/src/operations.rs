@@ -57,7 +57,9 @@ use crate::managed::data::{
 };
 use crate::managed::history::show as history;
 use crate::managed::logs::{of_service as service_logs, of_task as task_logs};
-use crate::managed::migration::step as migration_step;
+use crate::managed::migration::{
+    forget_takeover, step as migration_step, takeover, write_takeover,
+};
 use crate::managed::network::{attach, create as create_network, update as update_network};
 use crate::managed::node::{
     force_remove as force_remove_node, list as nodes, show as node, update as update_node,

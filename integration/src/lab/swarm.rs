@@ -1,7 +1,7 @@
 //! A swarm of Docker's own daemons on the nodes of a lab, beside a cluster of netd. Its files are in `swarm/`.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
@@ -16,7 +16,15 @@ impl Lab {
     ///
     /// # Errors
     /// When a step fails; the lab is removed again.
-    pub fn with_swarm(mut spec: Spec) -> Result<Self> {
+    pub fn with_swarm(spec: Spec) -> Result<Self> {
+        Self::with_swarm_of(spec, None)
+    }
+
+    /// The same with the packages of a newer dockerd, which are unpacked at `root`. Each node but the first has containerd's image store.
+    ///
+    /// # Errors
+    /// When a step fails; the lab is removed again.
+    pub fn with_swarm_of(mut spec: Spec, root: Option<&Path>) -> Result<Self> {
         for node in spec.node_names() {
             spec.node_args
                 .entry(node)
@@ -29,7 +37,9 @@ impl Lab {
         })?;
         let nodes = lab.nodes();
         fs::create_dir(lab.file(DIRECTORY))?;
-        nodes.iter().try_for_each(|it| lab.start_dockerd(it))?;
+        nodes
+            .iter()
+            .try_for_each(|it| lab.start_dockerd(it, root))?;
         lab.start_all()?;
         for node in &nodes {
             wait::until(TIMEOUT, "dockerd answers", || {
@@ -79,7 +89,8 @@ impl Lab {
         Ok(lab)
     }
 
-    fn start_dockerd(&self, node: &str) -> Result<()> {
+    fn start_dockerd(&self, node: &str, root: Option<&Path>) -> Result<()> {
+        let settings = serde_json::json!({"features": {"containerd-snapshotter": root.is_some() && node != "n1"}});
         let (directory, namespace) = (self.file(DIRECTORY), self.namespace(node));
         let unshare = [
             "--mount-proc",
@@ -96,6 +107,8 @@ impl Lab {
             "dockerd.sh",
             node,
             &self.cgroup(),
+            &root.unwrap_or(Path::new("")).to_string_lossy(),
+            &settings.to_string(),
         ]
         .map(str::to_owned);
         let log = directory.join(format!("{node}.log"));

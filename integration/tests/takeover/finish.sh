@@ -2,7 +2,7 @@
 source "$(dirname "$0")/prelude.sh"
 
 start_db
-migrate move db --ignore unnamed >&2
+migrate move db >&2
 swarm volume create -o type=none -o o=bind -o device=/srv/spare spare >/dev/null
 swarm volume create left >/dev/null
 echo 1 >swarm/n1/volumes/left/_data/file
@@ -23,7 +23,7 @@ DOCKER_API_VERSION=1.41 docker volume prune -f >&2
 prints '*/srv/spare*' netctl volume inspect spare
 twin() { netctl service create -d --name twin --mount src=left,dst=/data --image "127.0.0.1:1/web@sha256:$(printf %064d 0)"; }
 refuses 'left has not moved' twin
-refuses 'migrate forget' netctl config rm $(netctl config ls -q)
+prints '' netctl config ls -q
 refuses '--ignore socket' migrate forget
 refuses '--ignore devices' migrate forget --ignore socket
 migrate forget --ignore socket,devices >&2

@@ -2,7 +2,7 @@
 source "$(dirname "$0")/prelude.sh"
 
 start_store_and_writer
-migrate move store writer --ignore order >&2
+migrate move store writer >&2
 prints last inside store cat /data/rows
 migrate back store writer >&2
 prints 'last last' sorted cat swarm/n1/volumes/store/_data/rows

@@ -71,7 +71,7 @@ fn netd_refuses_the_names_ports_and_volumes_of_the_swarm() -> Result<()> {
 }
 
 #[test]
-fn a_moved_service_keeps_its_node_and_dockerd_its_guards() -> Result<()> {
+fn a_moved_service_keeps_its_constraints_and_dockerd_its_guards() -> Result<()> {
     run("long/guards", 2)
 }
 

@@ -9,7 +9,7 @@ use std::io::{self, Write as _};
 
 use anyhow::Result;
 use integration::lab::{Lab, Spec};
-use integration::{can_make_labs, image, script};
+use integration::{binaries, can_make_labs, command, image, script};
 
 /// Starts both clusters on a number of nodes.
 fn clusters(nodes: u8) -> Result<Lab> {
@@ -41,6 +41,23 @@ fn a_shop_moves_and_returns_with_every_sale_although_netctl_is_killed() -> Resul
     let lab = shop::start(1)?;
     shop::migrate(&lab, "move", shop::STEPS_OF_SWITCH)?;
     shop::migrate(&lab, "back", shop::STEPS_OF_RETURN)?;
+    lab.down()
+}
+
+#[test]
+fn an_ordinary_swarm_of_dockerd_26_with_both_image_stores_moves_without_options() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let root = binaries::find("netd")?.with_file_name("takeover/dockerd-26");
+    let fetch = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/takeover/fetch-dockerd.sh"
+    );
+    command::run("bash", &[fetch, &root.to_string_lossy()])?;
+    let lab = Lab::with_swarm_of(Spec::new(&Spec::unique_name("takeover"), 2), Some(&root))?;
+    image::write("web:1", &lab.file("web.tar"))?;
+    io::stdout().write_all(script::run_from(&lab, "takeover", "ordinary")?.as_bytes())?;
     lab.down()
 }
 

@@ -17,7 +17,6 @@ prints web inside web cat /run/secrets/name
 
 prints '*moved-to-netd*' swarm_service web '{{.PreviousSpec.TaskTemplate.Placement.Constraints}}'
 refuses 'previous spec' netctl service rollback web
-refuses 'journal of a takeover' netctl config rm "$(netctl config ls -q)"
 for verb in 'update --env-add A=1 web' 'scale web=1' 'rollback web'; do
     refuses 'service-has-moved-to-netd' swarm service $verb
 done

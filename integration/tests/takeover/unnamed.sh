@@ -1,4 +1,4 @@
-# The files of an unnamed volume stay in sight, not the older ones below it, also when a deploy no longer states its mount.
+# The files of an unnamed volume stay in sight, not the older ones below it, also for a later task.
 source "$(dirname "$0")/prelude.sh"
 
 image nested /app/../data/inner true
@@ -7,9 +7,9 @@ start nested --mount src=outer,dst=/data nested:1
 swarm_runs nested
 in_swarm n1 nested sh -c 'echo new >/data/inner/file'
 
-migrate move nested --ignore unnamed >&2
+migrate move nested >&2
 prints new inside nested cat /data/inner/file
 task=$(running nested '{{.ID}}')
-netctl service update --mount-rm /data/inner nested >&2
+netctl service update --force nested >&2
 [[ $(running nested '{{.ID}}') != "$task" ]] || fail 'the task has not been replaced'
 prints new inside nested cat /data/inner/file

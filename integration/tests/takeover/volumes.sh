@@ -4,7 +4,7 @@ source "$(dirname "$0")/prelude.sh"
 start_db
 in_swarm n2 db sh -c 'echo audited >/proc/1/fd/1'
 
-migrate move db --ignore unnamed >&2
+migrate move db >&2
 grep -r audited swarm/n2/moved-logs >&2
 prints '1 1' sorted inside db cat /data/file /data/unnamed/file
 inside db sh -c 'echo 2 | tee /data/file /data/unnamed/file' >/dev/null

@@ -146,6 +146,7 @@ impl Create {
             name: self.name,
             mode: mode(self.mode, self.settings.replicas),
             force_data: self.force_data,
+            of_takeover: false,
             ..ServiceSpec::default()
         };
         spec.ports = all_ports(self.publish).collect();

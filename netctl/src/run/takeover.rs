@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _, Write};
 use std::time::Duration;
 
 use api::Client;
-use migrate::{GroupPlan, Migration, Phase, Plan, Remarks, ServicePlan};
+use migrate::{Downtime, GroupPlan, Migration, Phase, Plan, Remarks, ServicePlan};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
@@ -123,6 +123,7 @@ async fn ask(question: String) -> bool {
 impl Shown for Plan {
     fn example() -> Self {
         let group = GroupPlan {
+            downtime: Some(Downtime::default()),
             services: vec![ServicePlan::default()],
             ..GroupPlan::default()
         };
@@ -134,7 +135,8 @@ impl Shown for Plan {
 }
 
 fn details(plan: &Plan) -> Vec<String> {
-    let mut lines = remarks(&plan.remarks, "");
+    let mut lines = downtimes(plan);
+    lines.extend(remarks(&plan.remarks, ""));
     for group in &plan.groups {
         lines.push(heading(group));
         if group.services.len() > 1 {
@@ -154,6 +156,24 @@ fn details(plan: &Plan) -> Vec<String> {
         }
     }
     lines.push(next(plan));
+    lines
+}
+
+/// The services that a move interrupts.
+fn downtimes(plan: &Plan) -> Vec<String> {
+    let of_group = |group: &GroupPlan| {
+        let Downtime { usual, longest } = group.downtime?;
+        let names =
+            Vec::from_iter(group.services.iter().map(|service| service.name.as_str())).join(", ");
+        Some(format!(
+            "Down during their move: {names}. That takes about {usual} s plus the start of their programs, or {longest} s if no task ends at its stop signal."
+        ))
+    };
+    let mut lines = Vec::from_iter(plan.groups.iter().filter_map(of_group));
+    if lines.is_empty() && plan.groups.iter().any(|group| group.phase == Phase::Swarm) {
+        lines.push("No service will be down during its move.".to_owned());
+    }
+    lines.extend((!lines.is_empty()).then(String::new));
     lines
 }
 

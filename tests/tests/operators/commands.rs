@@ -114,6 +114,7 @@ impl Cluster {
     fn admit(&mut self, verb: Verb<'_>) -> Outcome {
         let observed = &self.observe();
         let request = Request {
+            origin: command::Origin::Operator,
             verb,
             forces_data: false,
             observed,

@@ -52,6 +52,10 @@ pub(super) const TESTS: &[Tool] = &[
     ("runc", "runc"),
     SKOPEO,
     ("xz", "xz-utils"),
+    (
+        "/usr/share/keyrings/debian-archive-keyring.gpg",
+        "debian-archive-keyring",
+    ),
     ("/usr/share/java/zookeeper.jar", "zookeeper"),
 ];
 

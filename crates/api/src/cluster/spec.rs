@@ -37,6 +37,9 @@ pub struct ServiceSpec {
     /// In a request: whether the service may leave a directory or a volume that is in the way, without its files. It is not stored.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub force_data: bool,
+    /// In a request: whether it is a step of `netctl migrate`. It is not stored.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub of_takeover: bool,
 }
 
 impl ServiceSpec {

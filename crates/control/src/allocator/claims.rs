@@ -28,6 +28,7 @@ pub(super) fn of(state: &State, (kind, id): Holder) -> Vec<Claim> {
         | Kind::SavedRevision
         | Kind::PortRule
         | Kind::LeftTies
+        | Kind::Takeover
         | Kind::NodeData
         | Kind::Edge
         | Kind::NodeContainers

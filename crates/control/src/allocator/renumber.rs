@@ -211,6 +211,7 @@ fn move_user(
         | Kind::SavedRevision
         | Kind::PortRule
         | Kind::LeftTies
+        | Kind::Takeover
         | Kind::NodeData
         | Kind::Edge
         | Kind::NodeContainers

@@ -483,22 +483,21 @@ fn an_address_that_a_silent_node_knows_is_reused_last() {
 
 #[test]
 fn an_automatic_port_avoids_those_of_a_swarm() {
-    use model::spec::{ConfigSpec, IN_SWARM_LABEL, JOURNAL_LABEL};
-    let labels = [
-        (JOURNAL_LABEL, "false"),
-        (IN_SWARM_LABEL, "port 30000/tcp,port 30001/udp"),
-    ];
-    let journal = ConfigSpec {
-        name: "netd-migrate.1".to_owned(),
-        labels: labels
-            .map(|(name, it)| (name.to_owned(), it.to_owned()))
+    use model::spec::{SwarmClaim, TakeoverRecord};
+    let ports = [(30000, "tcp"), (30001, "udp")];
+    let record = TakeoverRecord {
+        claims: ports
+            .map(|(number, protocol)| SwarmClaim::Port(number, protocol.to_owned()))
             .into(),
-        data: b"{}".to_vec(),
-        is_template: false,
+        ..TakeoverRecord::default()
     };
     let mut world = World::new();
     world.decide(|draft| {
-        crate::command::create_config(draft, journal).unwrap();
+        draft.put(crate::Takeover {
+            id: Id::new(7),
+            meta: Meta::default(),
+            record,
+        });
         draft.put(publishing(200, None));
     });
     assert_eq!(

@@ -26,17 +26,25 @@ use crate::draft::Draft;
 use crate::object::{Kind, Service, UnnamedVolumes};
 use crate::releases;
 use crate::state::State;
-use crate::volumes::unnamed;
-
-pub use takeover::keep_added_mounts;
 
 /// A change of one service.
 #[derive(Clone, Debug)]
 pub struct Request<'a> {
     pub verb: Verb<'a>,
+    pub origin: Origin,
     /// Whether the service may leave the directories and volumes that are in the way: `--force-data`.
     pub forces_data: bool,
     pub observed: &'a Observed,
+}
+
+/// The author of a request's spec.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Operator,
+    /// The operator, except for the digest of the image: a manager has looked up the tag of a service from a swarm.
+    FollowedTag,
+    /// `netctl migrate`, which brings a service as it runs in the swarm. The rules judge only new commands.
+    Takeover,
 }
 
 /// The kind of a request. A `version` is that of the service which the client has seen.
@@ -101,6 +109,7 @@ impl<'a> From<Verb<'a>> for Request<'a> {
     fn from(verb: Verb<'a>) -> Self {
         Self {
             verb,
+            origin: Origin::Operator,
             forces_data: false,
             observed: &NOTHING_OBSERVED,
         }
@@ -122,6 +131,7 @@ pub fn admit<'a, R: Into<Request<'a>>>(
         Some(present) => present.id,
         None => next.new_id(),
     };
+    let unpinned = takeover::follow(&mut next, &proposal, &request);
     check(&next, id, &proposal, &request).map_err(|error| match (error, &request.verb) {
         (error @ CommandError::Missing { .. }, Verb::Rollback { .. }) => {
             CommandError::PreviousMissing(Box::new(error))
@@ -140,7 +150,8 @@ pub fn admit<'a, R: Into<Request<'a>>>(
         refuse(refusals::after_change(&before, &next, &proposal))?;
         releases::note_other_client(&mut next, present, Some(&proposal.spec));
     }
-    let notes = notes::of((&before, &next), &proposal, &request.verb, is_changed);
+    let mut notes = notes::of((&before, &next), &proposal, &request.verb, is_changed);
+    notes.extend(unpinned);
     *draft = next;
     Ok(Admitted {
         id,
@@ -175,8 +186,10 @@ fn check(
         return Ok(());
     }
     service::check(draft, id, spec)?;
-    super::takeover::check_claims(draft, spec, &request.observed.swarm_claims)?;
-    super::takeover::check_pins(draft, spec, None)?;
+    if !proposal.is_of_takeover {
+        super::takeover::check_claims(draft, spec, &request.observed.swarm_claims)?;
+        super::takeover::check_pin(draft, spec, None)?;
+    }
     let Some(present) = present else {
         return Ok(draft.check_name((Kind::Service, id), spec.name.as_str())?);
     };
@@ -217,7 +230,7 @@ fn store(
         {
             Some(unnamed)
         } else {
-            unnamed::left_for(draft, &spec)
+            proposal.left_volumes(draft)
         };
         return service::create(draft, id, spec, earlier.cloned()).map(|()| id);
     };
@@ -324,11 +337,9 @@ impl<'a> Verb<'a> {
             }
             Self::Rollback { id, .. } => {
                 let present = state.existing::<Service>(*id)?;
-                let previous = present
+                let spec = present
                     .previous
                     .as_deref()
-                    .filter(|previous| !previous.is_step_of_move());
-                let spec = previous
                     .cloned()
                     .ok_or(CommandError::NoPrevious { service: *id })?;
                 (present, spec)

@@ -92,7 +92,6 @@ pub fn update_config(
 pub fn remove_config(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
     check_unused::<Config>(draft, id, |process| &process.configs)?;
     draft.existing::<Config>(id)?;
-    super::takeover::check_removal(draft, id)?;
     draft.remove::<Config>(id);
     Ok(())
 }

@@ -227,9 +227,14 @@ pub enum CommandError {
         name: String,
         services: Vec<String>,
     },
-    /// The config is the only way back to a swarm.
-    #[error("this config is the journal of a takeover: see `netctl migrate forget`")]
-    Journal,
+    /// Format 9 has no record of a takeover.
+    #[error(
+        "`netctl migrate` changes nothing until all nodes run 0.11.0: finish the upgrade first"
+    )]
+    TakeoverDuringUpgrade,
+    /// An undo of the move would remove that service.
+    #[error("netd has a service {0} that no move has created: remove it there")]
+    NotFromSwarm(String),
     /// An update has reached a service during its move or its return.
     #[error("service {0} is half moved: wait for `netctl migrate move` or `back`, or repeat that")]
     HalfMoved(String),
@@ -349,7 +354,8 @@ impl CommandError {
             | Self::Template(_)
             | Self::Log(_)
             | Self::DataUsed { .. }
-            | Self::Journal
+            | Self::TakeoverDuringUpgrade
+            | Self::NotFromSwarm(_)
             | Self::HalfMoved(_)
             | Self::Returning(_)
             | Self::InSwarm(_)

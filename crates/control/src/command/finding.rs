@@ -93,7 +93,7 @@ codes! {
         "A port has a rule that the request does not state, or a rollback keeps a present label."
         "Lift it with `netctl port open`, or with the value `any`.";
     KeptSetting "kept-setting" Note
-        "The service keeps a constraint from its takeover, or the restart policy with which it has completed."
+        "The service keeps the restart policy with which it has completed."
         "Change it with `netctl service update`.";
     NoClient "no-client" Note
         "The rule of a port and the label `netd.ports.from` have no client in common."

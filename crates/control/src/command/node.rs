@@ -155,7 +155,7 @@ pub fn update_node(
         .tasks_on(id)
         .filter_map(|it| draft.get::<Service>(it.service));
     for service in services {
-        super::takeover::check_pins(draft, &service.spec, Some(&next))?;
+        super::takeover::check_pin(draft, &service.spec, Some(&next))?;
     }
     if spec.availability == model::spec::Availability::Drain {
         let services = crate::volumes::ties::tied_to(draft, id);

@@ -19,8 +19,8 @@ use super::{CommandError, UpkeepRefusal};
 use crate::change::{SpecChange, classify, copy_label};
 use crate::draft::Draft;
 use crate::object::{
-    Config, LeftTies, Network, PrunedService, RemovedService, Secret, Service, StackHistory,
-    Stored, UnnamedVolumes, Update, UpdateState, Volume, stack_of,
+    Config, LeftTies, Network, RemovedService, Secret, Service, Stored, UnnamedVolumes, Update,
+    UpdateState, Volume,
 };
 use crate::restrictions::ports;
 use crate::volumes::claim::{is_single, mounts};
@@ -47,14 +47,6 @@ pub(super) fn create(
         draft.remove::<LeftTies>(left.id);
     }
     format9::forget_left_ties(draft, spec);
-    let history = stack_of(&spec.labels).and_then(|stack| draft.named::<StackHistory>(stack));
-    if let Some(history) = history.filter(|history| !history.removed_services.is_empty()) {
-        draft.change(history.id, |history: &mut StackHistory| {
-            history
-                .removed_services
-                .retain(|removed| removed.spec.name != spec.name);
-        });
-    }
     draft.put(service);
     Ok(())
 }
@@ -211,28 +203,6 @@ pub(super) fn remove(draft: &mut Draft, service: &Service) {
         format9::leave_ties(draft, service);
     }
     ports::follow(draft, Some(spec), None);
-    let is_pinned = spec.labels.contains_key(ServiceSpec::ADDED_CONSTRAINTS);
-    if let Some(stack) = stack_of(&spec.labels).filter(|_| is_pinned) {
-        // The rest of the spec may have passwords.
-        let mut pins = ServiceSpec::new(spec.name.clone(), &[]);
-        copy_label(
-            &mut pins.labels,
-            &spec.labels,
-            ServiceSpec::ADDED_CONSTRAINTS,
-        );
-        pins.task.placement.clone_from(&spec.task.placement);
-        let mut history = draft.history_of(stack);
-        let (time, networks) = (draft.time(), Vec::new());
-        history.removed_services.insert(
-            0,
-            PrunedService {
-                spec: pins,
-                time,
-                networks,
-            },
-        );
-        draft.put(history);
-    }
     draft.remove::<Service>(service.id);
 }
 

@@ -1,53 +1,105 @@
-//! Guards of a takeover, by the labels of its journal. That is the newest config with [`JOURNAL_LABEL`].
+//! Writes the record of a takeover, and keeps services from taking what the swarm still has.
 
-use model::Id;
-use model::spec::{
-    Availability, IN_SWARM_LABEL, JOURNAL_LABEL, LEAVING_LABEL, MOVED_LABEL, RETURNING_LABEL,
-    Returned, STEP_LABEL, ServiceSpec, SwarmClaim,
-};
+use std::collections::BTreeSet;
+
+use model::spec::{MOVED_LABEL, Returned, ServiceSpec, SwarmClaim, TakeoverRecord};
 
 use super::{CommandError, VolumeRefusal};
-use crate::constraint::meets;
 use crate::draft::Draft;
-use crate::object::{Network, Node, Service, TaskState, Volume};
+use crate::format9;
+use crate::object::{Meta, Network, Node, Service, Takeover, TaskState, Volume};
 use crate::state::State;
 use crate::volumes::claim::{mounts, named_mounts};
 use crate::volumes::usage::may_name;
 
-/// Checks that a service would take no clients from dockerd, and start beside none of its data: neither what the journal has, nor
-/// the `live` claims. A volume that netd owns has been imported.
+/// Replaces the record. Returns `false`, and changes nothing, unless the new one has the next number.
+///
+/// # Errors
+/// Before format 10, and when a move would begin for a name that a service has.
+pub fn write_takeover(draft: &mut Draft, mut record: TakeoverRecord) -> Result<bool, CommandError> {
+    if !draft.has_format_10() {
+        return Err(CommandError::TakeoverDuringUpgrade);
+    }
+    let before = draft.takeover().unwrap_or_default().into_owned();
+    if record.number != before.number + 1 {
+        return Ok(false);
+    }
+    for (name, moved) in &mut record.services {
+        let earlier = before.services.get(name).cloned().unwrap_or_default();
+        let service = draft.named::<Service>(name).map(|service| service.id);
+        match (earlier.is_moving, moved.is_moving, service) {
+            (false, true, Some(_)) => return Err(CommandError::NotFromSwarm(name.clone())),
+            // A rollback must not lead to one of the steps.
+            (true, false, Some(id)) => {
+                draft.change(id, |service: &mut Service| service.previous = None)
+            }
+            // An operator may have ended either since netctl has read the record.
+            (false, false, _) => {
+                moved.nodes.retain(|node| earlier.nodes.contains(node));
+                moved.follows_tag &= earlier.follows_tag;
+            }
+            (true, true, _) | (_, _, None) => {}
+        }
+    }
+    store(draft, record);
+    Ok(true)
+}
+
+fn store(draft: &mut Draft, record: TakeoverRecord) {
+    let known = draft
+        .all::<Takeover>()
+        .next()
+        .map(|takeover| (takeover.id, takeover.meta));
+    let (id, meta) = known.unwrap_or_else(|| (draft.new_id(), Meta::default()));
+    draft.put(Takeover { id, meta, record });
+}
+
+/// Removes the record.
+///
+/// # Errors
+/// Before format 10.
+pub fn forget_takeover(draft: &mut Draft) -> Result<(), CommandError> {
+    if !draft.has_format_10() {
+        return Err(CommandError::TakeoverDuringUpgrade);
+    }
+    for id in Vec::from_iter(draft.all::<Takeover>().map(|takeover| takeover.id)) {
+        draft.remove::<Takeover>(id);
+    }
+    Ok(())
+}
+
+/// Checks that an operator's service would take no clients from dockerd, and start beside none of its data: neither what the record
+/// has, nor the `live` claims. A volume that netd owns has been imported.
 pub(super) fn check_claims(
     state: &State,
     spec: &ServiceSpec,
     live: &[SwarmClaim],
 ) -> Result<(), CommandError> {
-    // The next step, or an undo, would drop the change. A deploy would also take the ports from the swarm's tasks.
-    let is_half_moved = |now: &Service| {
-        let is_step = |last: &String| {
-            spec.labels.contains_key(MOVED_LABEL) && spec.labels.get(STEP_LABEL) != Some(last)
-        };
-        !now.spec.labels.get(STEP_LABEL).is_none_or(is_step) || state.is_leaving(spec.name.as_str())
+    let Some(record) = state.takeover() else {
+        return Ok(());
     };
-    if state
-        .named::<Service>(spec.name.as_str())
-        .is_some_and(|it| is_half_moved(it))
+    let name = spec.name.as_str();
+    // The next step, or an undo, would drop the change. A deploy would also take the ports from the swarm's tasks.
+    if record
+        .services
+        .get(name)
+        .is_some_and(|moved| moved.is_moving)
+        || record.leaving.contains(name) && state.named::<Service>(name).is_some()
     {
-        return Err(CommandError::HalfMoved(spec.name.to_string()));
+        return Err(CommandError::HalfMoved(name.to_owned()));
     }
-    let returning = state.returning_volumes();
-    let returning = Vec::from_iter(returning.map(|it| SwarmClaim::Volume(it.to_owned())));
-    if spec.labels.get(MOVED_LABEL).is_none_or(|it| it != "false")
-        && let Some(volume) = new_claim(state, spec, &returning)
-    {
+    let returning = BTreeSet::from_iter(record.returning.iter().cloned().map(SwarmClaim::Volume));
+    if let Some(volume) = new_claim(state, spec, &returning) {
         return Err(CommandError::Returning(volume.to_string()));
     }
     if !may_add_claims(state, spec) {
         return Ok(());
     }
-    let mut taken = state.swarm_claims();
-    taken
-        .retain(|it| !matches!(it, SwarmClaim::Volume(name) if state.volume_owner(name).is_some()));
-    taken.extend_from_slice(live);
+    let mut taken = record.claims.clone();
+    taken.retain(
+        |claim| !matches!(claim, SwarmClaim::Volume(name) if state.volume_owner(name).is_some()),
+    );
+    taken.extend(live.iter().cloned());
     match new_claim(state, spec, &taken) {
         None => Ok(()),
         Some(SwarmClaim::Node(id)) => Err(CommandError::SwarmNode(id.clone())),
@@ -55,13 +107,15 @@ pub(super) fn check_claims(
     }
 }
 
-/// Whether a spec has a new name, or other ports, networks, mounts or constraints. The steps of a move do not count.
+/// Whether a spec has a new name, or other ports, networks, mounts or constraints, and no label exempts it.
 #[must_use]
 pub fn may_add_claims(state: &State, spec: &ServiceSpec) -> bool {
     let now = state
         .named::<Service>(spec.name.as_str())
         .map(|it| &it.spec);
-    spec.labels.get(MOVED_LABEL).is_none_or(|it| it == "true")
+    spec.labels
+        .get(MOVED_LABEL)
+        .is_none_or(|value| value != "no")
         && now.is_none_or(|it| {
             it.endpoint != spec.endpoint
                 || it.task.networks != spec.task.networks
@@ -74,7 +128,7 @@ pub fn may_add_claims(state: &State, spec: &ServiceSpec) -> bool {
 fn new_claim<'a>(
     state: &State,
     spec: &ServiceSpec,
-    all: &'a [SwarmClaim],
+    all: &'a BTreeSet<SwarmClaim>,
 ) -> Option<&'a SwarmClaim> {
     if all.is_empty() {
         return None;
@@ -87,42 +141,27 @@ fn new_claim<'a>(
         .find(|claim| has(state, &next, claim) && !now.is_some_and(|it| has(state, it, claim)))
 }
 
-/// Refuses a new `spec`, or a `changed` node, that leaves a running service no node within the constraints of its takeover.
-pub(super) fn check_pins(
+/// Refuses a new `spec`, or a `changed` node, that leaves a running service none of the nodes to which it is pinned.
+pub(super) fn check_pin(
     state: &State,
     spec: &ServiceSpec,
     changed: Option<&Node>,
 ) -> Result<(), CommandError> {
-    let added = spec
-        .labels
-        .get(ServiceSpec::ADDED_CONSTRAINTS)
-        .filter(|_| !spec.is_step_of_move() && spec.mode.tasks_at_a_time(1) > 0);
-    let pin = added.into_iter().flat_map(|it| it.split(',')).find(|it| {
-        it.parse()
-            .is_ok_and(|it| spec.task.placement.constraints.contains(&it))
-    });
+    let pin = state.pin(spec).filter(|_| spec.mode.tasks_at_a_time(1) > 0);
     let Some((pin, now)) = pin.zip(state.named::<Service>(spec.name.as_str())) else {
         return Ok(());
     };
-    let has_node = |spec: &ServiceSpec, changed: Option<&Node>| {
-        let mut all = state
-            .all::<Node>()
-            .map(|it| changed.filter(|next| next.id == it.id).unwrap_or(it));
-        all.any(|it| {
-            it.is_present()
-                && it.spec.availability != Availability::Drain
-                && meets(it, &spec.task.placement.constraints)
-        })
-    };
+    let nodes = || state.all::<Node>().map(AsRef::as_ref);
+    let next = nodes().map(|node| changed.filter(|next| next.id == node.id).unwrap_or(node));
     if state
         .tasks_of(now.id)
-        .any(|it| it.status.state == TaskState::Running)
-        && has_node(&now.spec, None)
-        && !has_node(spec, changed)
+        .any(|task| task.status.state == TaskState::Running)
+        && pin.leaves_any(nodes(), &now.spec)
+        && !pin.leaves_any(next, spec)
     {
         return Err(VolumeRefusal::Stranded {
             service: spec.name.to_string(),
-            pin: pin.to_owned(),
+            pin: pin.names(),
         }
         .into());
     }
@@ -141,29 +180,24 @@ pub fn forget_returned(draft: &mut Draft, returned: Returned) {
             draft.remove::<Volume>(id);
         }
     }
-    if let Some(mut journal) = draft.takeover_journal().cloned() {
-        let mut claims = draft.swarm_claims();
-        claims.extend(returned.services.into_iter().map(SwarmClaim::Service));
-        claims.extend(returned.volumes.into_iter().map(SwarmClaim::Volume));
-        let claims = Vec::from_iter(claims.iter().map(ToString::to_string));
-        let labels = &mut journal.spec.labels;
-        labels.insert(IN_SWARM_LABEL.to_owned(), claims.join(","));
-        labels.remove(LEAVING_LABEL);
-        labels.remove(RETURNING_LABEL);
-        journal.spec.data = returned.journal;
-        draft.put(journal);
+    let Some(mut record) = draft.takeover().map(std::borrow::Cow::into_owned) else {
+        return;
+    };
+    record
+        .services
+        .retain(|name, _| !returned.services.contains(name));
+    record
+        .claims
+        .extend(returned.services.into_iter().map(SwarmClaim::Service));
+    record
+        .claims
+        .extend(returned.volumes.into_iter().map(SwarmClaim::Volume));
+    (record.leaving, record.returning, record.journal) = ([].into(), [].into(), returned.journal);
+    if draft.has_format_10() {
+        store(draft, record);
+    } else {
+        format9::takeover::store(draft, record);
     }
-}
-
-/// Refuses the removal of a journal that a stack needs for its return, or that keeps twins out.
-pub(super) fn check_removal(state: &State, config: Id) -> Result<(), CommandError> {
-    let journal = state.takeover_journal().filter(|it| it.id == config);
-    if journal.is_some_and(|it| {
-        it.spec.labels[JOURNAL_LABEL] == "true" || !state.swarm_claims().is_empty()
-    }) {
-        return Err(CommandError::Journal);
-    }
-    Ok(())
 }
 
 fn has(state: &State, service: &Service, claim: &SwarmClaim) -> bool {

@@ -55,7 +55,7 @@ pub struct StackHistory {
     /// Unused.
     #[serde(default)]
     pub removed_endpoints: BTreeMap<String, Vec<PublishSpec>>,
-    /// The removed services that have had constraints from a takeover.
+    /// Format 9: the removed services that have had constraints from a takeover.
     #[serde(default)]
     pub removed_services: Vec<PrunedService>,
     /// Unused.
@@ -116,16 +116,11 @@ impl StackHistory {
 
     /// The part that outlasts the stack's services.
     pub(crate) fn emptied(&self) -> Self {
-        let mut removed_services = self.removed_services.clone();
-        removed_services.retain(|removed| {
-            let labels = &removed.spec.labels;
-            labels.contains_key(ServiceSpec::ADDED_CONSTRAINTS)
-        });
         Self {
             meta: self.meta,
             removed_ties: self.removed_ties.clone(),
             removed_ports: self.removed_ports.clone(),
-            removed_services,
+            removed_services: self.removed_services.clone(),
             ..Self::new(self.id, &self.name)
         }
     }

@@ -42,7 +42,11 @@ impl Object {
                 change(&mut status.since);
                 status.running.as_mut().map(change);
             }
-            Self::SavedRevision(_) | Self::PortRule(_) | Self::LeftTies(_) | Self::NodeData(_) => {}
+            Self::SavedRevision(_)
+            | Self::PortRule(_)
+            | Self::LeftTies(_)
+            | Self::NodeData(_)
+            | Self::Takeover(_) => {}
             Self::TaskEndings(endings) => {
                 let endings = Arc::make_mut(endings);
                 endings

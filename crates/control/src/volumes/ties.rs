@@ -226,16 +226,21 @@ pub(crate) fn note(draft: &mut Draft, task: &Task, targets: &[String]) {
     }
 }
 
-/// A task as the scheduler has to place it: with a constraint for each tie. `None` if its service has none.
+/// A task as the scheduler has to place it: with constraints for the ties and the pin of its service. `None` if there are none.
 pub(crate) fn constrained(state: &State, task: &Task) -> Option<Task> {
     let service = state.get::<Service>(task.service)?;
-    let mut ties = holding(&service.ties, &service.spec).peekable();
-    ties.peek()?;
+    let ties = holding(&service.ties, &service.spec).map(|(_, tie)| tie.constraint());
+    let pins = state
+        .pin(&service.spec)
+        .into_iter()
+        .flat_map(|pin| pin.constraints(state));
+    let mut added = ties.chain(pins).peekable();
+    added.peek()?;
     let mut task = task.clone();
     let constraints = &mut std::sync::Arc::make_mut(&mut task.spec)
         .placement
         .constraints;
-    constraints.extend(ties.map(|(_, tie)| tie.constraint()));
+    constraints.extend(added);
     constraints.dedup();
     Some(task)
 }
@@ -243,6 +248,14 @@ pub(crate) fn constrained(state: &State, task: &Task) -> Option<Task> {
 /// Why a task waits for the node of its directory.
 pub(crate) fn reason_to_wait(state: &State, task: &Task) -> Option<String> {
     let service = state.get::<Service>(task.service)?;
+    if let Some(pin) = state.pin(&service.spec)
+        && !pin.leaves_any(state.all::<Node>().map(AsRef::as_ref), &service.spec)
+    {
+        return Some(format!(
+            "its takeover keeps it on {}, which cannot run it: the task waits. To start on another node without the files, deploy or update with --force-data",
+            pin.names()
+        ));
+    }
     holding(&service.ties, &service.spec).find_map(|(_, tie)| {
         let (absence, Tie { source, node, .. }) = (tie.absence(state)?, tie);
         Some(format!(
@@ -317,15 +330,8 @@ pub(crate) fn tied_to(state: &State, node: Id) -> Vec<String> {
         .filter(|task| task.is_wanted() && task.status.state == TaskState::Running);
     let services = tasks.filter_map(|task| state.get::<Service>(task.service));
     let tied = services.filter(|service| {
-        (!service.holding_ties().is_empty() || is_pinned_by_takeover(&service.spec))
-            && matches!(service.spec.mode, Mode::Replicated { .. })
+        !service.holding_ties().is_empty() && matches!(service.spec.mode, Mode::Replicated { .. })
     });
     let names = tied.map(|service| service.spec.name.to_string());
     Vec::from_iter(BTreeSet::from_iter(names))
-}
-
-fn is_pinned_by_takeover(spec: &ServiceSpec) -> bool {
-    let added = spec.labels.get(ServiceSpec::ADDED_CONSTRAINTS);
-    let added = added.and_then(|text| text.parse().ok());
-    added.is_some_and(|pin| spec.task.placement.constraints.contains(&pin)) && spec.is_pinned()
 }

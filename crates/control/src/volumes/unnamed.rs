@@ -134,9 +134,9 @@ pub(crate) fn leave(draft: &mut Draft, service: &Service) {
     }
 }
 
-/// The unnamed volumes that the last service with the name of a new one has left. One from a swarm brings its own.
+/// The unnamed volumes that the last service with the name of a new one has left.
 pub(crate) fn left_for<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a UnnamedVolumes> {
-    if !passes_on(spec) || spec.is_step_of_move() {
+    if !passes_on(spec) {
         return None;
     }
     let removed = state

@@ -121,6 +121,7 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
         | Object::SavedRevision(_)
         | Object::PortRule(_)
         | Object::LeftTies(_)
+        | Object::Takeover(_)
         | Object::Edge(_)
         | Object::NodeContainers(_)
         | Object::NodeVolumes(_)

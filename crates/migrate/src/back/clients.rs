@@ -22,7 +22,7 @@ impl Migration {
     pub(super) async fn check_again(&self, group: &Group) -> Result<()> {
         self.check_unchanged(group).await?;
         let own = self.services(Side::Netd, group).await?;
-        if own.iter().all(|it| spec::is_moving(&it.spec)) {
+        if group.is_moving(&own) {
             return Ok(());
         }
         let (survey, mut remarks) = (self.survey().await?, Remarks::default());

@@ -27,8 +27,7 @@ impl Migration {
                 let swarm = Side::Swarm(now.manager());
                 // Twice, so that a rollback does not bring it back.
                 for _ in 0..2 {
-                    self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
-                        .await?;
+                    self.update(swarm, &service.id, spec::unpin).await?;
                 }
             }
             let remark = |it| remark(&now, service, it, is_settled);

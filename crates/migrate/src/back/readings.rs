@@ -7,7 +7,9 @@ use api::cluster::{Service, Task};
 use serde_json::Value;
 
 use crate::engine::Call;
-use crate::error::{Result, found};
+use crate::error::Result;
+use crate::identity;
+use crate::images::held_image;
 use crate::journal::Group;
 use crate::objects::{items, text};
 use crate::plan::HostReadings;
@@ -169,15 +171,14 @@ impl Migration {
                 let is_candidate =
                     spec::allows(&service.spec, theirs) && theirs.spec["Availability"] == "active";
                 if is_candidate && (member.image.is_some() || member.image_id.is_some()) {
-                    let inspect = Call::get(format!("/images/{image}/json"));
-                    let is_other = |named: Value| {
-                        member
-                            .image_id
-                            .as_ref()
-                            .is_some_and(|id| named["Id"] != *id)
+                    start.lacks_own_image = match self.inspect_image(node, image).await? {
+                        Some(named) => {
+                            member.image_id.is_some()
+                                && !member
+                                    .has_run(text(&named["Id"]), &identity::of_dockerd(&named))
+                        }
+                        None => held_image(machine, member, image).is_none(),
                     };
-                    start.lacks_own_image =
-                        found(self.dockerd(node, inspect).await)?.is_none_or(is_other);
                 }
                 if is_candidate && !start.lacks_own_image && member.running > 0 {
                     start.missing_paths = self.missing_paths(service, machine).await?;

@@ -37,9 +37,13 @@ pub(super) fn check_settings(all: &[Service], group: &Group, remarks: &mut Remar
 
 /// No API shows a login, so any update may have renewed it.
 pub(super) fn check_logins(survey: &Survey, group: &Group, remarks: &mut Remarks) {
-    for (name, _) in group.services.iter().filter(|it| it.1.has_login) {
+    for (name, _) in group
+        .services
+        .iter()
+        .filter(|(_, member)| member.has_login && !member.entry.is_moving)
+    {
         let previous = survey.own(name).map(|it| &it.previous_spec);
-        if previous.is_some_and(|it| it.is_object() && !spec::is_moving(it)) {
+        if previous.is_some_and(Value::is_object) {
             remarks.add(Code::Logins, format!("{name} has been updated in netd, and the swarm has its registry login from before the move: if that has changed, use `--with-registry-auth` at its next deploy there"));
         }
     }

@@ -121,6 +121,7 @@ impl Migration {
             return Ok(());
         }
         check_losses(group, survey)?;
+        self.restore_tags(survey, group).await?;
         let is_untouched = |it: &Member| is_untouched(it, survey);
         if group.phase == Phase::Switching
             && group.stops_first
@@ -370,8 +371,7 @@ impl Migration {
                 continue;
             }
             if local_volumes(&service, group).is_empty() {
-                self.update(swarm, &service.id, |it| spec::unpin(it, &[]))
-                    .await?;
+                self.update(swarm, &service.id, spec::unpin).await?;
             }
             self.update(swarm, &service.id, spec::rejoin_stack).await?;
         }
@@ -427,8 +427,10 @@ fn check_losses(group: &Group, survey: &Survey) -> Result<()> {
     )?;
     let foreign = survey.own.iter().filter(|it| {
         group.phase == Phase::Starting
-            && group.services.contains_key(it.name())
-            && !spec::is_moving(&it.spec)
+            && group
+                .services
+                .get(it.name())
+                .is_some_and(|member| !member.entry.is_moving)
     });
     refuse(
         foreign

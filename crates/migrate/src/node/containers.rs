@@ -74,7 +74,6 @@ pub(super) async fn listeners(node: &Daemons<'_>) -> Result<Vec<Listener>> {
                 unconnected.filter(|it| !it.0.ip().is_loopback() && it.0.port() < FIRST_EPHEMERAL);
             Listener {
                 udp_ports: unconnected.map(|it| it.0.port()).collect(),
-                has_socket_file: read(process.join("net/unix")).contains(" /"),
                 peers: outgoing.map(|it| it.1).collect(),
                 task,
                 is_in_netd,

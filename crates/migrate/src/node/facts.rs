@@ -15,15 +15,16 @@ use super::{Daemons, blocking, containers, files, firewall, routing, settings};
 use crate::code::Code;
 use crate::engine::Call;
 use crate::error::{Error, Result};
-use crate::objects::{Volume, items, text};
+use crate::objects::{Container, Volume, items, text};
 use crate::step::{Facts, Holdings};
 
 /// Each survey waits for all nodes, some of them while a service is down.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The settings that change each container, and that `/info` does not show. Each code is their key in `daemon.json`.
-const DEFAULTS: [Code; 7] = [
+const DEFAULTS: [Code; 8] = [
     Code::CgroupParent,
     Code::DefaultShmSize,
+    Code::DefaultStopTimeout,
     Code::DefaultUlimits,
     Code::Dns,
     Code::DnsOpts,
@@ -98,10 +99,12 @@ pub(super) async fn read(node: &Daemons<'_>) -> Result<Option<Facts>> {
     let missing = images
         .iter()
         .filter(|it| known.iter().all(|known| it["Id"] != known.id));
+    let containers: Vec<Container> = Call::get("/containers/json?all=1")
+        .to(&node.dockerd)
+        .await?;
     Ok(Some(Facts {
-        containers: Call::get("/containers/json?all=1")
-            .to(&node.dockerd)
-            .await?,
+        image_identities: node.image_identities(&containers).await?,
+        containers,
         image_bytes: missing
             .map(|it| {
                 (

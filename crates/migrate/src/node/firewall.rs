@@ -63,7 +63,8 @@ fn read(rules: &str) -> BTreeSet<String> {
             ["type", _, "hook", .., last] => (open, Some(last)),
             _ => (open, None),
         };
-        let is_of_daemon = table.split('-').next() == Some("netd") || table == "docker-bridges";
+        let is_of_daemon = table.split('-').next() == Some("netd")
+            || ["docker-bridges", "docker-overlay"].contains(&table);
         let Some(chain) = chain.filter(|_| !is_of_daemon) else {
             continue;
         };

@@ -6,10 +6,11 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use super::services::stated_texts;
-use crate::data::{binds, has_writable_bind};
+use crate::data::has_writable_bind;
 use crate::journal::Group;
 use crate::objects::{Object, items, text};
 use crate::order::{Rank, Role, Roles};
+use crate::spec;
 use crate::step::Listener;
 use crate::survey::{Survey, attachments};
 
@@ -37,7 +38,6 @@ pub(super) fn roles(survey: &Survey, sockets: &[Listener], group: &Group) -> Rol
                 signs.is_connected(client, it)
                     || signs.is_named(it, &words) && !signs.is_connected(it, client)
             }),
-            reachable: others(&|it| signs.may_reach(client, it)),
         };
         (client.name().to_owned(), role)
     };
@@ -63,26 +63,12 @@ impl Signs<'_> {
         let has_data = has_writable_bind(&service.spec)
             || !self.group.services[service.name()].volumes.is_empty();
         match (has_data, self.has_ports(service), self.is_public(service)) {
+            (.., true) if spec::has_socket(&service.spec) => Rank::Proxy,
             (false, false, false) => Rank::Client,
             (false, ..) => Rank::WithoutData,
             (true, true, false) => Rank::Backend,
             (true, ..) => Rank::WithData,
         }
-    }
-
-    /// By a published port, a common network, or a socket in common files.
-    fn may_reach(&self, client: &Object, server: &Object) -> bool {
-        let (survey, both) = (self.survey, [client, server]);
-        let mut networks = survey.networks_of(client);
-        let volumes = both.map(|it| &self.group.services[it.name()].volumes);
-        let shares_files = !volumes[0].is_disjoint(volumes[1])
-            || both.iter().all(|it| binds(&it.spec).next().is_some());
-        both.iter().all(|it| survey.tasks(&it.id).next().is_some())
-            && self.rank(server) != Rank::Client
-            && (self.is_public(server)
-                || networks.any(|own| survey.networks_of(server).any(|it| it["Id"] == own["Id"]))
-                || shares_files
-                    && Listener::of(self.sockets, server.name()).any(|it| it.has_socket_file))
     }
 
     fn is_connected(&self, client: &Object, server: &Object) -> bool {

@@ -228,12 +228,8 @@ impl Check<'_> {
                 }
             }
         }
-        let added = list(spec::added_constraints(self.service, survey, &self.member));
-        if !added.is_empty() && !self.member.is_loose {
-            self.note(format!(
-                "it stays with its files by the constraint {added}, which deploys keep; if other nodes have them too, or they are in volumes that get an owner, `--constraint-rm` lets it leave"
-            ));
-        } else if !added.is_empty()
+        if self.member.is_loose
+            && !spec::pinned_nodes(self.service, survey, &self.member).is_empty()
             && (survey.is_on_host(self.service)
                 || spec::host_ports(&self.service.spec).next().is_some())
         {
@@ -295,7 +291,7 @@ impl Check<'_> {
             if spec::returned_mounts(&service.spec).any(|it| it["Source"] == copy.source) {
                 self.note(format!("volume {} becomes the unnamed one at {name} again: take it out of the Compose file, or first deploy that to the swarm", copy.source));
             } else if copy.unnamed_at.is_some() && copy.had_files {
-                self.remarks.add(Code::Unnamed, format!("its unnamed volume {name} moves, and gets a name; after a failed move or `back`, later replicas share it, and a deploy to the swarm starts with an empty one unless its file states that name"));
+                self.note(format!("its unnamed volume {name} moves with it; if it returns to the swarm, its Compose file has to state the name that the volume then has"));
             }
             if volume.is_blocked() {
                 self.remarks.add(
@@ -465,7 +461,11 @@ impl Check<'_> {
     fn images(&mut self) {
         let (survey, service) = (self.survey, self.service);
         let name = text(&spec::container(&service.spec)["Image"]);
-        let ids = BTreeSet::from_iter(survey.tasks(&service.id).map(|(_, it)| &it.image_id));
+        let ids = BTreeSet::from_iter(
+            survey
+                .tasks(&service.id)
+                .map(|(machine, task)| machine.image_of(task)),
+        );
         let mut tasks = survey
             .tasks(&service.id)
             .filter(|_| !name.contains("sha256:"));
@@ -481,7 +481,7 @@ impl Check<'_> {
                 && !name.contains('@')
                 && survey
                     .tasks(&other.id)
-                    .any(|it| !ids.is_empty() && !ids.contains(&it.1.image_id))
+                    .any(|(machine, task)| !ids.is_empty() && !ids.contains(machine.image_of(task)))
         };
         if let Some(other) = survey.services.iter().find(is_namesake) {
             let reason = format!(

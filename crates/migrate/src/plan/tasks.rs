@@ -31,7 +31,14 @@ pub(super) fn examine(
             remarks.add(Code::Covered, format!("by a link in its image, another mount covers the one at {point}, and netd may show other files there: save the files, and mount one volume at that path"));
         }
         for port in &seen.proxied_ports {
-            remarks.add(Code::Ipv6, format!("its server has only IPv4, so port {port} would refuse IPv6 clients in netd: let it listen on `::`"));
+            let reason = format!(
+                "its server has only IPv4, so port {port} would refuse IPv6 clients in netd: let it listen on `::`"
+            );
+            if machine.facts.has_public_ipv6 {
+                remarks.add(Code::Ipv6, reason);
+            } else {
+                remarks.notes.insert(reason);
+            }
         }
     }
 }

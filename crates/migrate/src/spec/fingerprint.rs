@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use model::spec::{
-    ADDED_MOUNTS_LABEL, Capabilities, FOLLOWS_TAG_LABEL, STEP_LABEL, ServiceSpec, clean_path,
-};
+use model::spec::{Capabilities, ServiceSpec, clean_path};
 use model::steering::Handover;
 use serde_json::{Value, json};
 
-use super::{MOVED, PINS, constraints, gives_up, is_job, may_finish, rejoin_stack, set_label};
+use super::{PINS, constraints, gives_up, is_job, may_finish, rejoin_stack, set_label};
 use crate::objects::{items, text};
 
 const SECOND_NS: u64 = 1_000_000_000;
@@ -39,11 +37,6 @@ pub(crate) fn fingerprint(spec: &Value) -> u64 {
     let mut spec = spec.clone();
     for label in [
         Handover::LABEL,
-        MOVED,
-        STEP_LABEL,
-        FOLLOWS_TAG_LABEL,
-        ADDED_MOUNTS_LABEL,
-        ServiceSpec::ADDED_CONSTRAINTS,
         ServiceSpec::DATA_DIRS,
         ServiceSpec::DEPENDS_ON,
     ] {
@@ -83,7 +76,7 @@ fn normalise_container(container: &mut Value) {
         }
     }
     if let Some(mounts) = container["Mounts"].as_array_mut() {
-        // A move states the volumes of the image, and a deploy does not.
+        // Release 0.10.0 has stated the volumes of the image in a move, and journals have hashes without them.
         mounts.retain(|it| it["Type"] != "volume" || !text(&it["Source"]).is_empty());
         for mount in mounts {
             mount["Target"] = json!(clean_path(text(&mount["Target"])));

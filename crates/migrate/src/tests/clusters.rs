@@ -52,8 +52,8 @@ pub(super) const ROWS: &[Row] = &[
     Row("plan", "authorization-plugins icc ip no-new-privileges seccomp-profile selinux-enabled", "the restriction icc of dockerd does not hold", |lab| {
         lab.set("n2 Facts restrictions", ["authorization-plugins", "icc", "ip", "no-new-privileges", "seccomp-profile", "selinux-enabled"]);
     }),
-    Row("plan", "cgroup-parent default-runtime default-shm-size default-ulimits init", "n2: netd does not take the init of dockerd", |lab| {
-        lab.set("n2 Facts defaults", ["cgroup-parent", "default-runtime", "default-shm-size", "default-ulimits", "init"]);
+    Row("plan", "cgroup-parent default-runtime default-shm-size default-stop-timeout default-ulimits init", "n2: netd does not take the init of dockerd", |lab| {
+        lab.set("n2 Facts defaults", ["cgroup-parent", "default-runtime", "default-shm-size", "default-stop-timeout", "default-ulimits", "init"]);
     }),
     Row("plan", "dns dns-opts dns-search log-driver log-opts", "n2: netd does not take the dns of dockerd", |lab| {
         lab.set("n2 Facts defaults", ["dns", "dns-opts", "dns-search", "log-driver", "log-opts"]);
@@ -112,6 +112,6 @@ pub(super) const ROWS: &[Row] = &[
     }),
     Row("move db", "mixed-images", "web:1 is not the same image on n1, n2", |lab| {
         lab.stop("db");
-        lab.set("n1 images 0 Id", "sha256:other");
+        lab.set("n1 images 0 RootFS Layers", ["sha256:other"]);
     }),
 ];

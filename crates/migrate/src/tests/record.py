@@ -8,7 +8,6 @@
 The swarm runs `web` (n1, port 8080, network `front`, config `conf`) and `db` (n2, volume `rows`).
 `site` (n1, port 8081, network `rear`) and `store` (n2, volume `files`) have moved to netd.
 """
-import base64
 import json
 import pathlib
 import subprocess
@@ -98,13 +97,12 @@ def read():
         cluster["/tasks"] = [only(task, "ID ServiceID NodeID DesiredState Status") for task in cluster["/tasks"]]
         for node in cluster["/nodes"]:
             node["Description"]["Resources"] = {"NanoCPUs": 2 * 10**9, "MemoryBytes": 4 << 30}
-    journals = [config for config in netd["/configs"] if config["Spec"]["Name"].startswith("netd-migrate.")]
-    netd["/configs"] = [config for config in netd["/configs"] if config not in journals]
-    journal = json.loads(base64.b64decode(ask(f"/configs/{journals[-1]['ID']}")["Spec"]["Data"]))
+    record = ask("/netd/v1/takeover")
     paths = "/cluster /nodes /services /tasks /cluster/volumes /blocks /addresses /backups".split()
     api = {path: ask(f"/netd/v1{path}") for path in paths}
     nodes = {node: read_node(node) for node in NODES}
-    return {"swarm": pruned(swarm), "netd": pruned(netd), "api": api, "journal": journal, **nodes}
+    takeover = {"journal": json.loads(record["journal"]), "moved": record["services"]}
+    return {"swarm": pruned(swarm), "netd": pruned(netd), "api": api, **takeover, **nodes}
 
 
 def lines(value, depth):

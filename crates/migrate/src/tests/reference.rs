@@ -14,11 +14,12 @@ accepted with that word. `plan --format json` lists obstacles under `Findings`, 
 `--ignore` refuses an unknown code before a colon. `plan`, `status`, `prepare`, `move`, `back` and `finish` also refuse a word that is
 neither a code nor the name of a service, container, node, volume or network, unless a node does not answer, a stack is down, or the swarm has ended.
 ";
-const SECTIONS: [&str; 3] = [
+const SECTIONS: [&str; 4] = [
     "Accepted by their code",
     "Accepted by the name of an object\n\nMessages offer the name alone, as in `--ignore web`, which accepts all of these \
      obstacles of that object. `--ignore changed:web` accepts one of them, and needs no such object to exist.",
     "Never accepted",
+    "Notes\n\n`plan` prints these, and they block nothing.",
 ];
 
 #[test]
@@ -34,6 +35,7 @@ fn the_obstacles_reference_is_current() {
                 Acceptance::ByPair(kind) => (0, format!("{code}:{kind}")),
                 Acceptance::ByObject(kind) => (1, format!("{code}:{kind}")),
                 Acceptance::Never => (2, code.to_string()),
+                Acceptance::Always => (3, code.to_string()),
             };
             if section == index {
                 let _ = writeln!(page, "| `{word}` | {} |", code.meaning());

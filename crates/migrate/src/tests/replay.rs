@@ -1,11 +1,9 @@
 //! Answers a command's requests from a recording, in memory, and ends the command at its first change.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use api::Client;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use model::spec::TakeoverRecord;
 use serde_json::{Value, json};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, DuplexStream,
@@ -13,19 +11,18 @@ use tokio::io::{
 use tokio::sync::Notify;
 
 use super::recording::{Recording, is_called};
+use crate::code::Code;
 use crate::data::idle_copies;
 use crate::engine::Answer;
 use crate::error::{Result, obstacles, refuse};
 use crate::finding::{Finding, Ignore};
-use crate::journal::{JOURNAL_PREFIX, Journal};
+use crate::journal::Journal;
 use crate::objects::{items, text};
 use crate::session::{Migration, Options};
 use crate::switch::Side;
 
 struct Replay {
     answers: Value,
-    /// The number of the journal's config. It rises only if the recording has `rival`.
-    journal: AtomicU64,
     /// Woken by a request that would change a cluster. The journal and the hold do not count.
     change: Notify,
 }
@@ -38,7 +35,6 @@ pub(super) async fn run(
 ) -> std::result::Result<Vec<Finding>, String> {
     let replay = Arc::new(Replay {
         answers: recording.0.clone(),
-        journal: AtomicU64::new(1),
         change: Notify::new(),
     });
     let server = Arc::clone(&replay);
@@ -70,6 +66,28 @@ pub(super) async fn run(
 async fn execute(migration: &Migration, verb: &str, stacks: &[String]) -> Result<()> {
     match verb {
         "plan" => refuse(migration.plan().await?.blockers()),
+        // Notes have no codes in a plan, so the row states that of its text.
+        "notes" => {
+            let plan = migration.plan().await?;
+            let of_services = plan
+                .groups
+                .iter()
+                .flat_map(|group| &group.services)
+                .flat_map(|service| &service.remarks.notes);
+            let notes = plan
+                .remarks
+                .notes
+                .iter()
+                .chain(of_services)
+                .filter(|note| note.contains(&stacks[1..].join(" ")));
+            let code = Code::named(&stacks[0]).unwrap();
+            refuse(
+                notes
+                    .map(|note| Finding::new(code, note))
+                    .chain(plan.blockers())
+                    .collect(),
+            )
+        }
         "prepare" => migration.prepare().await,
         "move" => migration.move_stacks(stacks).await,
         "back" => migration.back(stacks).await,
@@ -83,7 +101,7 @@ async fn execute(migration: &Migration, verb: &str, stacks: &[String]) -> Result
             std::fs::write(root.path().join("swarm/docker-state.json"), "{}").unwrap();
             let mut journal = Journal::read(&migration.netd).await?;
             (journal.roots, journal.sockets) = ([root.path().to_owned()].into(), [].into());
-            crate::returned(&serde_json::to_vec(&journal)?)
+            crate::returned(&serde_json::to_string(&journal)?)
                 .await
                 .map(drop)
         }
@@ -142,6 +160,13 @@ impl Replay {
                 return self.step(id, &body["step"]);
             }
             ("POST", ["netd", "v1", "stacks", _, "hold"]) => recorded("hold", json!({"Held": "1"})),
+            ("GET", ["netd", "v1", "takeover"]) => json!(TakeoverRecord {
+                number: 1,
+                journal: self.answers["journal"].to_string(),
+                services: serde_json::from_value(self.answers["moved"].clone()).unwrap(),
+                ..TakeoverRecord::default()
+            }),
+            ("POST", ["netd", "v1", "takeover"]) => json!(self.answers.get("rival").is_none()),
             ("GET", ["netd", "v1", rest @ ..]) => {
                 return Some(look_up(
                     &self.answers["api"],
@@ -156,23 +181,6 @@ impl Replay {
                             (400, json!({"message": message}))
                         }),
                 );
-            }
-            ("GET", ["configs"]) => {
-                let number = self.journal.fetch_add(
-                    self.answers.get("rival").is_some().into(),
-                    Ordering::Relaxed,
-                );
-                let journal =
-                    json!({"ID": "journal", "Spec": {"Name": format!("{JOURNAL_PREFIX}{number}")}});
-                [items(&self.answers["netd"][path]), &[journal]]
-                    .concat()
-                    .into()
-            }
-            ("GET" | "DELETE", ["configs", "journal"]) => {
-                json!({"Spec": {"Data": STANDARD.encode(self.answers["journal"].to_string())}})
-            }
-            ("POST", ["configs", "create"]) if text(&body["Name"]).starts_with(JOURNAL_PREFIX) => {
-                json!({})
             }
             ("GET", _) => return Some(look_up(&self.answers["netd"], path)),
             _ => return None,
@@ -268,7 +276,6 @@ async fn a_node_answers_a_step_with_its_obstacle() {
     let containers = recording.get("n2 Facts containers");
     let replay = Arc::new(Replay {
         answers: json!({"netd": {"/containers/json": containers}}),
-        journal: AtomicU64::new(1),
         change: Notify::new(),
     });
     tokio::spawn(async move {

@@ -28,7 +28,7 @@ pub(super) const ROWS: &[Row] = &[
     }),
     Row("back site", "logins", "registry login from before the move", |lab| {
         lab.group("site", "services site has_login", true);
-        lab.set("netd /services site PreviousSpec Labels moved-from-swarm", "true");
+        lab.set("netd /services site PreviousSpec Name", "site");
     }),
     Row("back site", "", "", |lab| lab.group("site", "services site has_login", true)),
 
@@ -105,7 +105,7 @@ pub(super) const ROWS: &[Row] = &[
         lab.set("swarm /nodes n2 Spec Labels dmz", "true");
     }),
     Row("back site", "start:site", "dockerd lacks the web:1 that it has run", |lab| lab.set("n1 images 0 Id", "sha256:other")),
-    Row("back store", "no-image start:store", "dockerd on n2 needs an image", |lab| lab.set("n2 images", json!([]))),
+    Row("back store", "no-image", "dockerd on n2 needs an image", |lab| lab.set("n2 images", json!([]))),
     Row("back store", "start:store", "a new task needs /srv/gone, which n2 lacks", |lab| {
         lab.mount("store", "bind", "/srv/gone");
         lab.moved_as_is("store");

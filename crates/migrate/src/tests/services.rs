@@ -42,8 +42,8 @@ pub(super) const ROWS: &[Row] = &[
         shop(lab);
         lab.spec("web", "TaskTemplate RestartPolicy Delay", 300_000_000_000_u64);
     }),
-    Row("move shop", "order", "db: web may still write to it*--stop-order db,web", idle_client),
-    Row("move shop --stop-order=web --stop-order=db", "", "", idle_client),
+    Row("notes order nothing shows", "order", "one of db, web writes to another", idle_client),
+    Row("notes order nothing shows --stop-order=web --stop-order=db", "", "", idle_client),
 
     // Placement.
     Row("move db", "roles", "placed by role, and n2 has another in netd", |lab| {
@@ -69,11 +69,11 @@ pub(super) const ROWS: &[Row] = &[
         lab.set("swarm /nodes n1 Spec Availability", "pause");
     }),
     Row("move web", "places", "its ports answer only on n1", |lab| lab.constrain("web", &[])),
-    Row("move db", "failover", "its empty volumes keep it on n2", |lab| {
+    Row("notes failover empty volumes", "failover", "its empty volumes keep it on n2", |lab| {
         lab.constrain("db", &[]);
         lab.set("n2 Facts volumes rows HasFiles", false);
     }),
-    Row("move reading", "failover sockets", "reading has Docker's socket*would not replace its tasks on other nodes", |lab| {
+    Row("move reading", "sockets", "reading has Docker's socket", |lab| {
         lab.create("reading");
         lab.mount("reading", "bind", "/srv/shared");
         lab.mount("reading", "bind", "/srv/docker.sock");
@@ -96,7 +96,7 @@ pub(super) const ROWS: &[Row] = &[
     }),
 
     // Volumes and binds.
-    Row("move db", "unnamed", "unnamed volume /data/unnamed moves", |lab| lab.unnamed_volume("db", "n2")),
+    Row("move db", "", "", |lab| lab.unnamed_volume("db", "n2")),
     Row("move web", "replicas", "replicas have files in unnamed volumes at /data/unnamed*--ignore replicas", |lab| {
         lab.start("web", "n1");
         lab.unnamed_volume("web", "n1");
@@ -177,7 +177,11 @@ pub(super) const ROWS: &[Row] = &[
     Row("move web", "taken-port:web", "another server has its port 8080 on n1", |lab| lab.stop("web")),
     Row("move web", "taken-port:site", "site of netd has its port 8080 too", |lab| lab.publish("netd", "site", (8080, "tcp", "host"))),
     Row("move web", "binding", "its port 8080 answers only on 127.0.0.1", |lab| lab.set("n1 Facts containers web Ports 0 IP", "127.0.0.1")),
-    Row("move web", "ipv6", "port 8080 would refuse IPv6", |lab| lab.push("n1 ProxiedPorts", 8080)),
+    Row("move web", "", "", |lab| lab.push("n1 ProxiedPorts", 8080)),
+    Row("move web", "ipv6", "port 8080 would refuse IPv6", |lab| {
+        lab.push("n1 ProxiedPorts", 8080);
+        lab.set("n1 Facts has_public_ipv6", true);
+    }),
     Row("move web", "senders", "processes of n1*12201/udp", |lab| {
         lab.publish("swarm", "web", (12201, "udp", "host"));
         lab.push("n1 Facts senders", json!({"peer": "127.0.0.1:12201", "is_local": true}));
@@ -219,6 +223,15 @@ pub(super) const ROWS: &[Row] = &[
     Row("move web", "images", "db runs another image*has lost the name web:1 on n1", |lab| {
         lab.set("n1 Facts containers web Image", "sha256:old");
         lab.set("n1 Facts containers web ImageID", "sha256:old");
+    }),
+    // The same image in containerd's store.
+    Row("move web", "", "", |lab| {
+        lab.start("web", "n1");
+        let classic = lab.get("n1 images 0 Id");
+        lab.set("n1 Facts containers web ImageID", "sha256:manifest");
+        for node in ["n1", "n2"] {
+            lab.set(&format!("{node} Facts image_identities"), json!({"sha256:manifest": "web", classic.as_str().unwrap(): "web"}));
+        }
     }),
     Row("move web", "mixed-images", "its tasks run different images as web:1", |lab| {
         lab.start("web", "n1");

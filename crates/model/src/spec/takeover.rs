@@ -1,34 +1,41 @@
-//! The labels by which `netctl migrate` tells managers about a takeover.
+//! The managers' record of a takeover. `netctl migrate` writes it; no spec of a service shows it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::ServiceSpec;
+use serde::{Deserialize, Serialize};
 
-/// The label of the configs that record a takeover; `true` while the newest is the way back to a swarm.
-pub const JOURNAL_LABEL: &str = "netd.migrate.is-open";
-/// Its label with the [`SwarmClaim`]s at the time of writing, separated by commas.
-pub const IN_SWARM_LABEL: &str = "netd.migrate.in-swarm";
-/// Its label with the names of the volumes that a return needs, or that were on devices, separated by commas. Prunes spare them.
-pub const BORROWED_LABEL: &str = "netd.migrate.borrowed";
-/// Its label with the names of the services that a return is about to remove, separated by commas. They take no update.
-pub const LEAVING_LABEL: &str = "netd.migrate.leaving";
-/// Its label with the names of their volumes. They take no new user, which would keep them from leaving.
-pub const RETURNING_LABEL: &str = "netd.migrate.returning";
-/// The label to which each step of a move gives a new value. Until its end, managers accept no other update.
-pub const STEP_LABEL: &str = "moved-from-swarm.step";
-/// The label of a service whose image has had no digest in the swarm. As there, an update that replaces its tasks follows the tag.
-pub const FOLLOWS_TAG_LABEL: &str = "moved-from-swarm.follows-tag";
-/// The label with the volumes of an image that a move has stated as mounts, by their paths, separated by commas.
-pub const ADDED_MOUNTS_LABEL: &str = "moved-from-swarm.mounts";
-/// The label of a service of a takeover: `false` from its creation, and `true` once its move has ended.
+/// With the value `no`, a service may take a [`SwarmClaim`]. An unnamed volume that has come from a swarm has the value `true`.
 pub const MOVED_LABEL: &str = "moved-from-swarm";
 
-impl ServiceSpec {
-    /// Whether it is a step of a move, and no release to roll back to.
-    #[must_use]
-    pub fn is_step_of_move(&self) -> bool {
-        self.labels.get(MOVED_LABEL).is_some_and(|it| it == "false")
-    }
+/// The state of a takeover, as far as managers act on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TakeoverRecord {
+    /// Counts the writes, from 1.
+    pub number: u64,
+    /// The progress in JSON, which only the crate `migrate` reads.
+    pub journal: String,
+    /// The claims at the time of writing.
+    pub claims: BTreeSet<SwarmClaim>,
+    /// The volumes that a return needs, or that were on devices. Prunes spare them.
+    pub borrowed: BTreeSet<String>,
+    /// The services that a return is about to remove. They take no update.
+    pub leaving: BTreeSet<String>,
+    /// The volumes of those services. They take no new user, which would keep them from leaving.
+    pub returning: BTreeSet<String>,
+    /// The services that have come from the swarm, or are on their way, by name.
+    pub services: BTreeMap<String, MovedService>,
+}
+
+/// The differences between a service from a swarm and one that was created in netd.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MovedService {
+    /// Whether its move has yet to end. Until then only the takeover changes the service.
+    pub is_moving: bool,
+    /// The host names of the nodes to which it is pinned, since they have its files or its ports; empty for any node.
+    pub nodes: BTreeSet<String>,
+    /// Whether its image has had no digest in the swarm. As there, an update that replaces its tasks follows the tag.
+    pub follows_tag: bool,
 }
 
 /// The parts of a backup that have returned to the swarm since it was made.
@@ -39,11 +46,11 @@ pub struct Returned {
     /// Their names.
     pub volumes: Vec<String>,
     /// The journal without them.
-    pub journal: Vec<u8>,
+    pub journal: String,
 }
 
 /// A name or number that belongs to the swarm, and that netd's services must not take.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SwarmClaim {
     /// The name of a service.
     Service(String),
@@ -55,24 +62,6 @@ pub enum SwarmClaim {
     Network(String),
     /// The ID of a node.
     Node(String),
-}
-
-impl SwarmClaim {
-    /// Reads the value of [`IN_SWARM_LABEL`].
-    pub fn read_all(label: &str) -> impl Iterator<Item = Self> {
-        label.split(',').filter_map(|it| {
-            Some(match it.split_once(' ')? {
-                ("service", name) => Self::Service(name.to_owned()),
-                ("volume", name) => Self::Volume(name.to_owned()),
-                ("network", name) => Self::Network(name.to_owned()),
-                ("node", id) => Self::Node(id.to_owned()),
-                (_, port) => {
-                    let (number, protocol) = port.split_once('/')?;
-                    Self::Port(number.parse().ok()?, protocol.to_owned())
-                }
-            })
-        })
-    }
 }
 
 impl fmt::Display for SwarmClaim {

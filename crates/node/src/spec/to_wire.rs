@@ -17,6 +17,7 @@ pub fn wire_service(state: &State, spec: &ServiceSpec) -> wire::ServiceSpec {
     let endpoint = &spec.endpoint;
     wire::ServiceSpec {
         force_data: false,
+        of_takeover: false,
         name: spec.name.to_string(),
         labels: spec.labels.clone(),
         mode: spec.mode.same(),

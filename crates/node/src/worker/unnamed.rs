@@ -98,10 +98,9 @@ pub(super) fn name(
             continue;
         }
         // In the swarm it has covered the files of the outer one.
-        let is_from_swarm = volumes.find(&own).map_or(
-            is_here && service.spec.labels.contains_key(MOVED_LABEL),
-            |it| it.settings.labels.contains_key(MOVED_LABEL),
-        );
+        let is_from_swarm = volumes
+            .find(&own)
+            .is_ok_and(|volume| volume.settings.labels.contains_key(MOVED_LABEL));
         let is_apart = is_passed && is_from_swarm
             || has_own && !(is_covered && outer.is_some_and(|it| !it.is_read_only));
         let mount = match outer {

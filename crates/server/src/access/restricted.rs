@@ -6,7 +6,7 @@ use api::operations::*;
 use api::{AccessRole, ClientError};
 use axum::http::StatusCode;
 
-use super::filter::Filter as _;
+use super::filter::Filter;
 use super::rules::{OF_NODES, RULES};
 use super::{refusal, updates};
 
@@ -91,7 +91,7 @@ macro_rules! check {
                 let answer = permitted.map(|()| -> Pending<'a, $output> {
                     call!(&*self.api, $name($($case)? $($argument)*))
                 });
-                filtered(answer, self.grant.role(), <$output>::filter)
+                filtered(answer, self.grant.role(), <$output as Filter>::filter)
             }
         )*}
     };

@@ -39,7 +39,7 @@ pub(super) const RULES: Rules = rules! {
         found join restore unlock leave_cluster force_leave_cluster update_cluster back_up
         unlock_key rotate_unlock_key replace_authority join_tokens rotate_token
         remove force_remove_node create_service create_data update_data attach create_network update_network
-        migration_step plan_service plan_stack remove_stack tokens create_token remove_token check_token
+        migration_step takeover write_takeover forget_takeover plan_service plan_stack remove_stack tokens create_token remove_token check_token
         create_address move_address update_address remove_address add_blocks remove_block change_port_rule
         pull_image push_image image_digest check_login save_images load_images import_image
         build_image prune_builds tag_image remove_image prune_images

@@ -124,8 +124,8 @@ pub(super) async fn restore_with(
     let before = state_file::open(&wanted.data.0, wanted.unlock_key.as_deref());
     let before = before.map_err(|error| Refusal::Unusable(error.to_string()))?;
     let (used_addresses, mut warnings) = super::address::restore::in_use(&before.state).await;
-    let (returned, more) = match before.state.takeover_journal() {
-        Some(journal) => migrate::returned(&journal.spec.data)
+    let (returned, more) = match before.state.takeover() {
+        Some(record) => migrate::returned(&record.journal)
             .await
             .map_err(|error| Refusal::Unusable(error.to_string()))?,
         None => (None, Vec::new()),

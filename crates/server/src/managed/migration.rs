@@ -1,6 +1,10 @@
-//! Carries the steps of `netctl migrate` to the node whose dockerd and files they concern.
+//! The requests of `netctl migrate`: its record, and its steps on the node whose dockerd and files they concern.
 
-use api::NodeApi as _;
+use std::borrow::Cow;
+
+use api::{Accepted, NodeApi as _};
+use control::command;
+use model::spec::TakeoverRecord;
 use serde_json::Value;
 
 use super::volume::{client, refused};
@@ -24,4 +28,30 @@ pub(crate) async fn step(agent: &ThisNode, name: &str, step: &Value) -> Result<V
         .migration_step(&node.to_string(), step)
         .await;
     answer.map_err(refused(&state, node))
+}
+
+pub(crate) async fn takeover(agent: &ThisNode) -> Result<Option<TakeoverRecord>, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    Ok(state.takeover().map(Cow::into_owned))
+}
+
+pub(crate) async fn write_takeover(
+    agent: &ThisNode,
+    record: &TakeoverRecord,
+) -> Result<bool, Refusal> {
+    let manager = agent.manager()?;
+    manager.latest().await?;
+    Ok(manager
+        .command(|draft| command::write_takeover(draft, record.clone()))
+        .await?)
+}
+
+pub(crate) async fn forget_takeover(agent: &ThisNode) -> Result<Accepted, Refusal> {
+    let manager = agent.manager()?;
+    manager.latest().await?;
+    manager.command(command::forget_takeover).await?;
+    Ok(Accepted {
+        id: String::new(),
+        warnings: Vec::new(),
+    })
 }

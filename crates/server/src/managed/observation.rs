@@ -1,7 +1,7 @@
 //! Asks nodes what managers need to know about some specs before they admit them.
 
 use control::State;
-use control::command::Observed;
+use control::command::{Observed, Origin};
 use model::spec::ServiceSpec;
 
 use super::volume::existing;
@@ -20,8 +20,14 @@ pub(super) async fn observe(
     agent: &ThisNode,
     state: &State,
     specs: &[&ServiceSpec],
+    origin: Origin,
 ) -> Observation {
-    let (swarm_claims, silent) = swarm_claims::observe(agent, state, specs).await;
+    let claiming = if origin == Origin::Takeover {
+        &[]
+    } else {
+        specs
+    };
+    let (swarm_claims, silent) = swarm_claims::observe(agent, state, claiming).await;
     let existing = existing::find(agent, state, specs).await;
     let mut warnings = existing.warnings;
     warnings.extend(silent);

@@ -1,9 +1,9 @@
 use api::Accepted;
 use api::cluster::{Change, Scale, Service, ServicePort, ServiceSpec, ServiceVip, UpdateStatus};
-use control::command::{self, Request, Verb};
+use control::command::{self, Origin, Request, Verb};
 use control::{Draft, State, TaskState, UpdateState};
 use images::Name;
-use model::spec::{Capabilities, Container, FOLLOWS_TAG_LABEL, Mode};
+use model::spec::{Capabilities, Container, Mode};
 use raft::NotDone;
 
 use super::observation::observe;
@@ -112,28 +112,11 @@ async fn follow_tag(
     spec: &mut model::spec::ServiceSpec,
     now: &model::spec::ServiceSpec,
 ) -> Result<Option<String>, Refusal> {
-    let mut completed = spec.clone();
-    command::keep_added_mounts(&mut completed, now);
-    let (task, before) = (&mut spec.task, &now.task);
-    let replaces = control::restarts_process(before, &completed.task);
-    let same = task.process.container.as_mut().filter(|it| {
-        before
-            .process
-            .container
-            .as_ref()
-            .is_some_and(|now| now.image == it.image)
-    });
-    let (Some(container), Some(label)) = (same, now.labels.get(FOLLOWS_TAG_LABEL)) else {
-        // The steps of a move state it themselves.
-        if !now.is_step_of_move() {
-            spec.labels.remove(FOLLOWS_TAG_LABEL);
-        }
+    let replaces = control::restarts_process(&now.task, &spec.task);
+    let Some(container) = spec.task.process.container.as_mut().filter(|_| replaces) else {
         return Ok(None);
     };
-    spec.labels
-        .insert(FOLLOWS_TAG_LABEL.to_owned(), label.clone());
-    let is_due = replaces && !now.is_step_of_move();
-    let Some((tag, digest)) = container.image.split_once('@').filter(|_| is_due) else {
+    let Some((tag, digest)) = container.image.split_once('@') else {
         return Ok(None);
     };
     let name: Name = tag.parse().map_err(images::Error::from)?;
@@ -185,20 +168,29 @@ enum Effect {
     Commit { forces_data: bool },
 }
 
-const COMMIT: Effect = Effect::Commit { forces_data: false };
+const COMMIT: (Origin, Effect) = (Origin::Operator, Effect::Commit { forces_data: false });
+
+const fn origin(stated: &ServiceSpec) -> Origin {
+    if stated.of_takeover {
+        Origin::Takeover
+    } else {
+        Origin::Operator
+    }
+}
 
 /// Has `control` admit a change, with what the nodes know about it.
 async fn submit(
     agent: &ThisNode,
     state: &State,
     verb: Verb<'_>,
-    effect: Effect,
+    (origin, effect): (Origin, Effect),
 ) -> Result<Accepted, Refusal> {
     let manager = agent.manager()?;
     let (present, stated) = verb.resolve(state).map_err(NotDone::from)?;
-    let observation = observe(agent, state, &[&stated]).await;
+    let observation = observe(agent, state, &[&stated], origin).await;
     let request = Request {
         verb,
+        origin,
         forces_data: effect == Effect::Commit { forces_data: true },
         observed: &observation.observed,
     };
@@ -223,7 +215,13 @@ pub(crate) async fn plan(agent: &ThisNode, wanted: &ServiceSpec) -> Result<Accep
     let state = agent.manager()?.latest().await?;
     check_networks(agent, wanted).await?;
     let spec = accept(agent, &state, wanted)?;
-    submit(agent, &state, Verb::Create(spec), Effect::Plan).await
+    submit(
+        agent,
+        &state,
+        Verb::Create(spec),
+        (origin(wanted), Effect::Plan),
+    )
+    .await
 }
 
 pub(crate) async fn create(agent: &ThisNode, stated: &ServiceSpec) -> Result<Accepted, Refusal> {
@@ -243,7 +241,13 @@ pub(crate) async fn create(agent: &ThisNode, stated: &ServiceSpec) -> Result<Acc
     let effect = Effect::Commit {
         forces_data: stated.force_data,
     };
-    let mut accepted = submit(agent, &state, Verb::Create(wanted), effect).await?;
+    let mut accepted = submit(
+        agent,
+        &state,
+        Verb::Create(wanted),
+        (origin(stated), effect),
+    )
+    .await?;
     accepted.warnings.extend(warning);
     Ok(accepted)
 }
@@ -269,7 +273,14 @@ pub(crate) async fn update(
         wanted.task.process.capabilities = changed;
     }
     keep_login(&mut wanted, &found.spec);
-    let stale = follow_tag(agent, &mut wanted, &found.spec).await?;
+    let (mut origin, mut stale) = (origin(&change.spec), None);
+    let follows_tag = state
+        .moved(&found.spec)
+        .is_some_and(|moved| moved.follows_tag);
+    if follows_tag && origin == Origin::Operator && wanted.image() == found.spec.image() {
+        origin = Origin::FollowedTag;
+        stale = follow_tag(agent, &mut wanted, &found.spec).await?;
+    }
     let warning = resolve_image(agent, &change.spec, &mut wanted, Some(&found.spec)).await?;
     let verb = Verb::Update {
         id: found.id,
@@ -279,7 +290,7 @@ pub(crate) async fn update(
     let effect = Effect::Commit {
         forces_data: change.spec.force_data,
     };
-    let mut accepted = submit(agent, &state, verb, effect).await?;
+    let mut accepted = submit(agent, &state, verb, (origin, effect)).await?;
     accepted.warnings.extend(warning.or(stale));
     Ok(accepted)
 }

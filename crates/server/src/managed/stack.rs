@@ -169,7 +169,13 @@ async fn deploy_step(
         .services
         .iter()
         .filter(|spec| services.contains(spec.name.as_str()));
-    let observation = observe(agent, state, &Vec::from_iter(specs)).await;
+    let observation = observe(
+        agent,
+        state,
+        &Vec::from_iter(specs),
+        command::Origin::Operator,
+    )
+    .await;
     if !observation.other_options.is_empty() {
         return Err(Refusal::Busy(observation.other_options.join("; ")));
     }

@@ -60,10 +60,10 @@ pub(super) async fn volumes(agent: &ThisNode, state: &State) -> BTreeSet<String>
 }
 
 async fn ask(agent: &ThisNode, state: &State) -> LiveClaims {
-    let Some(journal) = state.takeover_journal() else {
+    let Some(record) = state.takeover() else {
         return LiveClaims::default();
     };
-    let mut live = migrate::live_claims(agent, &journal.spec.data, TIMEOUT).await;
+    let mut live = migrate::live_claims(agent, &record.journal, TIMEOUT).await;
     live.volumes
         .retain(|it| state.named::<Volume>(it).is_none());
     live

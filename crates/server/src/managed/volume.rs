@@ -237,7 +237,7 @@ pub(crate) async fn claims(
         .map(|it| VolumeOwner {
             is_on_device: is_on_device(&state, it),
             is_awaited: awaited.contains(it),
-            is_returning: state.returning_volumes().any(|name| name == it),
+            is_returning: state.is_returning(it),
             ..claim(&state, &users, it)
         })
         .collect())

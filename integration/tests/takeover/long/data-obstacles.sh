@@ -12,4 +12,4 @@ swarm service rm twice plugin >/dev/null
 image linked /data 'mkdir -p /data /srv; ln -s /data /srv/link'
 start linked --constraint node.hostname==n1 --mount src=below,dst=/srv/link linked:1
 swarm_runs linked
-refuses 'another mount covers the one at /data*--ignore covered' migrate move linked --ignore unnamed
+refuses 'another mount covers the one at /data*--ignore covered' migrate move linked

@@ -1,11 +1,9 @@
-# No change in netd takes its node from a moved service, and another `move` repairs the swarm's lock and dockerd's guards.
+# A moved service has only its own constraints, and another `move` repairs the swarm's lock and dockerd's guards.
 source "$(dirname "$0")/../prelude.sh"
 
 start_db
-migrate move db --ignore unnamed >&2
-refuses 'db would have no node*--constraint-rm' docker node update --availability drain n2
-refuses 'db would have no node' update db --constraint-add node.role==manager
-refuses 'db would have no node' docker node update --label-rm disk n2
+migrate move db >&2
+prints 2 service db '{{len .Spec.TaskTemplate.Placement.Constraints}}'
 
 swarm service update -d --replicas 1 --config-rm service-has-moved-to-netd --constraint-rm node.id==moved-to-netd db >/dev/null
 prints '*started db in the swarm again*' migrate status

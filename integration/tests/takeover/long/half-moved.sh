@@ -13,7 +13,7 @@ done
 prints '*interrupted*repeat this command*' cat progress
 prints standby handover loose
 
-refuses 'loose is half moved' docker service update -d --label-rm moved-from-swarm loose
+refuses 'loose is half moved' netctl service scale -d loose=2
 refuses 'loose is half moved' update loose --label-add changed=yes
 migrate move loose --force >&2
 update loose --label-add changed=yes

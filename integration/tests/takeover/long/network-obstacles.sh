@@ -9,7 +9,7 @@ start inner --publish published=8083,target=80,mode=host \
     web:1 httpd -f -p 0.0.0.0:80
 swarm_runs inner
 listens n1 inner 80
-refuses 'it binds*outer*port 8083 would refuse IPv6' migrate move inner
+refuses 'port 8083 would refuse IPv6*it binds*outer' migrate plan
 
 swarm run -d --name owner --stop-signal KILL -p 8084:8080 web:1 >/dev/null
 start taker --replicas 0 --publish published=8084,target=80,mode=host web:1

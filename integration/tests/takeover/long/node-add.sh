@@ -23,5 +23,5 @@ prints '*gossip_port = 7950' cat etc/n2/netd/netd.toml
 
 await_nodes
 start_db
-migrate move db --ignore unnamed >&2
+migrate move db >&2
 prints '1 1' sorted inside db cat /data/file /data/unnamed/file

@@ -2,7 +2,7 @@
 source "$(dirname "$0")/../prelude.sh"
 
 start_db
-migrate move db --ignore unnamed >&2
+migrate move db >&2
 migrate back db --ignore unnamed >&2
 returned=$(swarm_service db '{{(index .Spec.TaskTemplate.ContainerSpec.Mounts 1).Source}}')
 swarm run --name exited --network none -v named:/data web:1 touch /data/stale

@@ -6,7 +6,7 @@ swarm_runs cache
 in_swarm n1 cache touch /data/file
 migrate move cache >&2
 # netd does not follow a cache.
-prints '?node.hostname==n1?' service cache '{{.Spec.TaskTemplate.Placement.Constraints}}'
+refuses 'its takeover keeps it on n1' netctl node update --availability drain n1
 
 old=$PWD/swarm/n1/volumes/cache/_data
 refuses 'Not a directory' mkdir -p "$old/late"

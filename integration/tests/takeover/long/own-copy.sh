@@ -6,7 +6,7 @@ start both --replicas 2 --read-only --mount src=both,dst=/data web:1
 swarm_runs both 2
 swarm node update --availability active n1 >/dev/null
 
-migrate move both --ignore failover >&2
+migrate move both >&2
 refuses 'Read-only' netctl exec both.1 sh -c 'echo >>/etc/hosts'
 docker volume create both >&2
 migrate back both >&2

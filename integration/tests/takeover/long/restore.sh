@@ -3,7 +3,7 @@ source "$(dirname "$0")/../prelude.sh"
 
 start stays --replicas 0 web:1
 start_store_and_writer
-migrate move stays store writer --ignore order >&2
+migrate move stays store writer >&2
 netctl cluster backup state >&2
 
 echo password | netctl secret create password - >/dev/null
@@ -21,5 +21,5 @@ eventually prints 'Down Ready' sorted docker node ls --format '{{.Status}}'
 docker node rm --force "$(docker node ls --format '{{.ID}} {{.Status}}' | awk '/Down/ {print $1}')" >&2
 await_nodes
 has_socket n1 writer ':5432 *TIME_WAIT'
-migrate move store writer --ignore order >&2
+migrate move store writer >&2
 prints 'last last last' sorted inside store cat /data/rows

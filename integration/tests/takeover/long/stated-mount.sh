@@ -1,4 +1,4 @@
-# The mount that a move states for the volume of an image is no reason for a deploy to replace a task, and outlasts one that does.
+# The volume of an image is no reason for a deploy to replace a task, and outlasts a deploy that does.
 source "$(dirname "$0")/../prelude.sh"
 
 image nested /app/../data/inner true
@@ -6,13 +6,12 @@ echo '{version: "3.9", services: {db: {image: "nested:1", stop_signal: SIGKILL, 
 swarm stack deploy --resolve-image never -c kept.yml kept >&2
 swarm_runs kept_db
 in_swarm n1 kept_db touch /data/inner/file
-migrate move kept --ignore unnamed >&2
+migrate move kept >&2
 
-mounts() { service kept_db '{{json .Spec.TaskTemplate.ContainerSpec.Mounts}}'; }
-before=$(mounts)
+before=$(running kept_db '{{.ID}}')
 docker stack deploy --resolve-image never -c kept.yml kept >&2
 netctl stack deploy -c kept.yml kept >&2
-[[ $before == */data/inner* && $(mounts) == "$before" ]] || fail 'the mounts have changed'
+prints "$before" running kept_db '{{.ID}}'
 
 sed -i 's/stop_signal/environment: [A=1], &/' kept.yml
 task=$(running kept_db '{{.ID}}')

@@ -1,7 +1,7 @@
 //! Services that Docker's client has deployed. `docker stack deploy` reads the same files by other rules than Compose and netctl: it
 //! ignores `.env` and keys such as `privileged`, and keeps the quotes of env files.
 
-use api::{Client, DataKind, FieldChange, MOVED_LABEL, NodeApi as _, StackObject, StackReport};
+use api::{Client, FieldChange, NodeApi as _, StackObject, StackReport};
 use serde_json::Value;
 
 use super::console::Console;
@@ -31,7 +31,7 @@ fn is_doubtful(FieldChange { path, old, new }: &FieldChange) -> bool {
         (Value::Array(old), Value::Array(new)) => {
             old.len() == new.len() && old.iter().all(|it| new.contains(it))
         }
-        // Both clients and the move add labels of their own.
+        // Both clients add labels of their own.
         _ => is_under(&["Labels"]),
     };
     is_under(&["Task.", "Ports", "Mode", "Labels"]) && !is_under(&ALIKE) && !is_respelt
@@ -52,9 +52,9 @@ pub(super) async fn check(
         .filter(|it| it.kind == StackObject::Service)
     {
         let deployed = before.service(&change.name).map(|it| &it.spec);
-        let Some(deployed) = deployed.filter(|it| it.docker.is_some()) else {
+        if deployed.is_none_or(|spec| spec.docker.is_none()) {
             continue;
-        };
+        }
         let doubtful = change.fields.iter().filter(|it| is_doubtful(it));
         let paths = Vec::from_iter(doubtful.map(|it| it.path.as_str()));
         if paths.is_empty() {
@@ -65,11 +65,7 @@ pub(super) async fn check(
             paths.join(", "),
             change.name
         );
-        let has_moved = match deployed.labels.get(MOVED_LABEL) {
-            Some(value) => value != "no",
-            None => has_journal(client).await,
-        };
-        if has_moved && !is_forced {
+        if !is_forced && has_moved(client, &change.name).await {
             refusals.push(text);
         } else {
             console.warn(text);
@@ -84,12 +80,10 @@ pub(super) async fn check(
     )))
 }
 
-/// A deploy by Docker's client removes the label of a move. A token need not allow this request.
-async fn has_journal(client: &Client) -> bool {
-    let configs = client.list_data(DataKind::Config).await.unwrap_or_default();
-    configs
-        .iter()
-        .any(|it| it.name.starts_with(migrate::JOURNAL_PREFIX))
+/// A token need not allow this request.
+async fn has_moved(client: &Client, service: &str) -> bool {
+    let record = client.takeover().await.ok().flatten();
+    record.is_some_and(|record| record.services.contains_key(service))
 }
 
 #[cfg(test)]
@@ -106,7 +100,7 @@ mod tests {
             (image, json!("pg:latest@sha256:a"), json!("pg"), false),
             ("Mode.Replicated.Replicas", json!(1), json!(3), true),
             ("Labels.rule", json!("Host(``)"), json!("Host(`a`)"), true),
-            ("Labels.moved-from-swarm", json!("true"), Value::Null, false),
+            ("Labels.netd.compose", json!("true"), Value::Null, false),
             ("Task.Networks[back]", json!({}), Value::Null, true),
             ("Ports", json!([80, 81]), json!([81, 80]), false),
             ("Ports", json!([80, 81]), json!([80, 82]), true),

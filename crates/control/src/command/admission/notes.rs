@@ -16,7 +16,6 @@ use crate::command::{
 use crate::object::stack_of;
 use crate::state::State;
 use crate::volumes::claim::mounts;
-use crate::volumes::unnamed;
 
 pub(super) fn of(
     (before, after): (&State, &State),
@@ -27,7 +26,10 @@ pub(super) fn of(
     let (spec, files) = (&proposal.spec, verb.files());
     let mut notes = proposal.findings.clone();
     notes.retain(|finding| !finding.is_refusal());
-    if let Some(left) = unnamed::left_for(before, spec).filter(|_| proposal.present.is_none()) {
+    if let Some(left) = proposal
+        .left_volumes(before)
+        .filter(|_| proposal.present.is_none())
+    {
         let paths = left.paths.join(", ");
         notes.push(Code::FilesReturned.with(format!(
             "service {} gets the files again that it had in {paths}",

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use model::Sources;
 use model::spec::{RestartCondition, ServiceSpec};
 
-use super::{Request, Verb, takeover, ties};
+use super::{Origin, Request, Verb, ties};
 use crate::command::CommandError;
 use crate::command::finding::{Code, Finding};
-use crate::object::{Service, Tie};
+use crate::object::{Service, Tie, UnnamedVolumes};
 use crate::releases::verdict::is_done;
 use crate::restrictions::ports::Limits;
 use crate::state::State;
+use crate::volumes::unnamed;
 use crate::{format9, restrictions};
 
 /// Most ports that get a note each.
@@ -23,6 +24,7 @@ pub(super) const MAX_PORTS: usize = 20;
 pub(super) struct Proposal {
     pub(super) present: Option<Arc<Service>>,
     pub(super) spec: ServiceSpec,
+    pub(super) is_of_takeover: bool,
     pub(super) ties: Vec<Tie>,
     /// The restricting labels that the request has stated as `any`.
     pub(super) lifted: Vec<&'static str>,
@@ -38,6 +40,7 @@ impl Proposal {
         let mut proposal = Self {
             present,
             spec,
+            is_of_takeover: request.origin == Origin::Takeover,
             ties: Vec::new(),
             lifted: Vec::new(),
             opened: BTreeSet::new(),
@@ -61,10 +64,9 @@ impl Proposal {
         !self.spec.docker.is_empty()
     }
 
-    /// Whether a takeover brings a service as it runs in the swarm. The rules judge only new commands.
-    pub(super) fn is_step_of_move(&self) -> bool {
-        let present = self.present.as_ref();
-        self.spec.is_step_of_move() || present.is_some_and(|present| present.spec.is_step_of_move())
+    /// The unnamed volumes that the last service with its name has left. A service from a swarm brings its own.
+    pub(super) fn left_volumes<'a>(&self, state: &'a State) -> Option<&'a UnnamedVolumes> {
+        unnamed::left_for(state, &self.spec).filter(|_| !self.is_of_takeover)
     }
 
     /// Whether a port is open to all, although the request does not say so.
@@ -113,15 +115,15 @@ impl Proposal {
 
     /// Keeps the settings that no file has stated.
     fn keep_settings(&mut self, state: &State, verb: &Verb<'_>) {
-        let present = self.present.as_deref();
-        let pinned = takeover::keep_added_constraints(state, present, &mut self.spec);
-        self.findings.extend(Code::KeptSetting.each(pinned));
-        if let Some(present) = present {
-            takeover::keep_added_mounts(&mut self.spec, &present.spec);
-            if matches!(verb, Verb::Update { .. }) {
-                let completed = keep_completed(state, present, &mut self.spec);
-                self.findings.extend(Code::KeptSetting.each(completed));
-            }
+        let Some(present) = self.present.as_deref() else {
+            return;
+        };
+        if !state.has_format_10() {
+            format9::takeover::keep_pins(&present.spec, &mut self.spec);
+        }
+        if matches!(verb, Verb::Update { .. }) {
+            let completed = keep_completed(state, present, &mut self.spec);
+            self.findings.extend(Code::KeptSetting.each(completed));
         }
     }
 }

@@ -21,7 +21,7 @@ pub(super) fn before_change(
     proposal: &Proposal,
     request: &Request<'_>,
 ) -> Vec<Finding> {
-    if proposal.is_step_of_move() {
+    if proposal.is_of_takeover {
         return Vec::new();
     }
     let found = proposal

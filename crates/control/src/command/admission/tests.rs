@@ -142,6 +142,7 @@ impl World {
 
 fn forced(verb: Verb<'_>) -> Request<'_> {
     Request {
+        origin: Origin::Operator,
         forces_data: true,
         ..verb.into()
     }

@@ -36,7 +36,7 @@ pub enum VolumeRefusal {
     #[error("services have their directories on {node}, and cannot leave ({}): scale them to 0 first, or use --availability pause", services.join(", "))]
     Tied { node: String, services: Vec<String> },
     #[error(
-        "service {service} would have no node, since its takeover keeps it with its files: if other nodes have them, or they are in volumes with an owner, first run `service update --constraint-rm {pin}`"
+        "service {service} would have no node, since its takeover keeps it on {pin} until `netctl migrate finish`: scale it to 0 first, or change its constraints with netctl's --force-data"
     )]
     Stranded { service: String, pin: String },
     #[error("the volume label netd.scope can only be `node` or `shared`, not `{0}`")]

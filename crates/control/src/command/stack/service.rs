@@ -201,6 +201,7 @@ impl<'a> Transition<'a> {
             .filter(|hold| Some(hold.id) == step.hold);
         let request = Request {
             verb,
+            origin: crate::command::admission::Origin::Operator,
             forces_data: step.forces_data.contains(name) || hold.is_some_and(|hold| hold.is_forced),
             observed: &step.observed,
         };

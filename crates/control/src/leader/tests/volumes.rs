@@ -4,6 +4,7 @@ mod handovers;
 mod outages;
 mod restores;
 mod safety;
+mod takeover;
 
 use model::spec::{Availability, Mode, Source, UpdateOrder};
 use proptest::prelude::*;
@@ -92,6 +93,7 @@ impl Lab {
         };
         let request = Request {
             verb: put(&self.state, spec),
+            origin: command::Origin::Operator,
             forces_data: false,
             observed: &observed,
         };

@@ -66,7 +66,8 @@ impl<'a> Check<'a> {
             .any(|it| it.had_files && it.unnamed_at.is_none());
         let local = member.volumes.iter();
         let local = local.filter(|it| !spec::is_remote(&self.service.spec, &it.name));
-        let is_followed = member.nodes.is_empty() && member.replicas == Some(1);
+        let is_followed =
+            (member.nodes.is_empty() || member.is_followed) && member.replicas == Some(1);
         let nodes = BTreeSet::from_iter(
             local
                 .filter(|_| is_followed)
@@ -83,9 +84,9 @@ impl<'a> Check<'a> {
         if has_files || is_followed && member.volumes.iter().any(|it| it.had_files) {
             self.note(format!("while {nodes} is down, netd lets it wait for its files; the swarm would start it without them"));
         } else if is_followed {
-            self.remarks.add(Code::Failover, format!("its empty volumes keep it on {nodes}, and netd would not replace its task on another node after a failure: give it a constraint"));
+            self.remarks.add(Code::Failover, format!("its empty volumes keep it on {nodes}, so netd does not replace its task on another node after a failure: label them netd.scope=node if they hold no data"));
         } else {
-            self.remarks.add(Code::Failover, format!("its mounts keep it on {nodes}, and netd would not replace its tasks on other nodes after a failure: give it a constraint, or remove netd's after the move"));
+            self.remarks.add(Code::Failover, format!("until `finish` its mounts keep it on {nodes}, so netd does not replace its tasks on other nodes after a failure"));
         }
     }
 }

@@ -15,8 +15,6 @@ impl ServiceSpec {
     /// binds on that node, one on each line. A tab and a path may follow a target: its earlier source, if that is the same directory.
     /// Only format 9 stores the label and the constraint, with the value `node`.
     pub const DATA_DIRS: &str = "netd.data-dirs";
-    /// The label with the constraints that a takeover has added, separated by commas.
-    pub const ADDED_CONSTRAINTS: &str = "moved-from-swarm.constraints";
     /// The label with [`Self::dependencies`].
     pub const DEPENDS_ON: &str = "netd.depends-on";
 
@@ -35,6 +33,12 @@ impl ServiceSpec {
             .constraints
             .iter()
             .rfind(|it| names_node(it))
+    }
+
+    /// The name of its image, unless it runs a program of the host.
+    #[must_use]
+    pub fn image(&self) -> Option<&str> {
+        Some(&self.task.process.container.as_ref()?.image)
     }
 
     /// Whether a constraint leaves it one node.

@@ -186,12 +186,17 @@ const NOTES: &[Row] = &[
         after(world, &[with(OFFICE)], [with(""), with(OFFICE)])
     }),
     (Code::KeptSetting, |world| {
-        let moved = labelled(
-            on("n1", plain("web")),
-            ServiceSpec::ADDED_CONSTRAINTS,
-            "node.hostname==n1",
-        );
-        after(world, &[moved], [plain("web"), on("n2", plain("web"))])
+        let mut once = labelled(plain("migrate"), ServiceSpec::COMPOSE, "true");
+        once.task.restart.condition = model::spec::RestartCondition::None;
+        let id = world.run(once.clone());
+        for task in Vec::from_iter(world.state.tasks_of(id).map(|task| Task::clone(task))) {
+            let status = crate::TaskStatus {
+                state: TaskState::Complete,
+                ..task.status.clone()
+            };
+            world.put(Task { status, ..task });
+        }
+        after(world, &[], [by_docker(plain("migrate")), once])
     }),
     (Code::NoClient, |world| {
         let web = labelled(plain("web"), ServiceSpec::PORTS_FROM, OFFICE);

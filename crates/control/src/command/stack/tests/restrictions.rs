@@ -18,30 +18,6 @@ fn a_rule_of_another_service_that_loses_its_client_is_named() {
 }
 
 #[test]
-fn the_constraint_of_a_takeover_outlives_a_removal_of_its_stack() {
-    let (mut world, mut moved) = (world(), spec("web"));
-    let pin = "node.hostname!=n9";
-    moved
-        .labels
-        .insert(ServiceSpec::ADDED_CONSTRAINTS.to_owned(), pin.to_owned());
-    moved.task.placement.constraints.push(pin.parse().unwrap());
-    deploy(&mut world, &revision(vec![moved.clone()]));
-    world.decide(|it| drop(remove_stack_services(it, SHOP)));
-    world.decide(|it| drop(remove_stack_resources(it, SHOP)));
-    let mut draft = Draft::new(&world.state, world.time, 7);
-    let admitted = admit(&mut draft, Verb::Create(spec("web"))).unwrap();
-    assert!(admitted.notes[0].text.contains("from its takeover"));
-    assert_eq!(draft.get::<Service>(admitted.id).unwrap().spec, moved);
-
-    // A second move states its own nodes.
-    let mut step = spec("web");
-    step.labels
-        .insert(model::spec::MOVED_LABEL.to_owned(), "false".to_owned());
-    world.ask(|draft| admit(draft, Verb::Create(step))).unwrap();
-    assert!(web(&world).spec.task.placement.constraints.is_empty());
-}
-
-#[test]
 fn a_rollback_undoes_a_release_and_no_switch_of_ports() {
     let (handover, release) = ("netd.handover", "release");
     let mut world = world();

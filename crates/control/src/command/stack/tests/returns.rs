@@ -28,11 +28,6 @@ fn a_pruned_service_gets_its_unnamed_volume_again_from_a_later_deploy() {
             },
         );
     }
-    let mut moving = spec("web");
-    moving
-        .labels
-        .insert(model::spec::MOVED_LABEL.to_owned(), "false".to_owned());
-    assert!(crate::volumes::unnamed::left_for(&world.state, &moving).is_none());
     let mut by_docker = Draft::new(&world.state, world.time, 7);
     let id = crate::command::create_service(&mut by_docker, spec("web")).unwrap();
     assert_eq!(by_docker.get::<Service>(id).unwrap().volume_holder(), first);
