@@ -19,6 +19,8 @@ END
 cat >with-sudo <<END
 mkdir /run/etc /run/work /run/sudo-bin /run/libexec
 mount -t overlay -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/work etc /etc
+# The overlay hides the mounts below /etc.
+mount --bind $PWD/root-\$(hostname)/etc/apt /etc/apt
 cp $PWD/passwd /etc/passwd
 echo "127.0.1.1 \$(hostname)" >/etc/hosts
 printf '%s\n' 'Defaults !pam_acct_mgmt,!pam_session,!pam_setcred,!fqdn' 'admin ALL=(ALL) NOPASSWD: ALL' 'guest ALL=(ALL) ALL' >/etc/sudoers
