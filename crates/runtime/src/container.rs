@@ -343,6 +343,13 @@ pub(crate) fn prepare(
     })?;
     let written = shim::write(&directory.join(shim::SPEC), &spec);
     written.map_err(to("write the container's specification"))?;
+    let (copies, link) = (
+        volumes.with_file_name("runtimes"),
+        directory.join(shim::RUNTIME_COPY),
+    );
+    runtime
+        .keep_copy(&copies, &link)
+        .map_err(to("copy the OCI runtime"))?;
     Ok(shim::Container {
         options: runtime.options(),
         runtime: runtime.program,

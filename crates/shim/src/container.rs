@@ -2,7 +2,7 @@
 //! supervisor when the runtime ended.
 
 use std::fs::{self, File};
-use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -41,8 +41,6 @@ pub(crate) struct Running {
 #[derive(Debug)]
 struct Runtime {
     program: PathBuf,
-    /// The program as it was at the start. Only the same runtime can use the container, and its package may be removed meanwhile.
-    original: Option<File>,
     options: Vec<String>,
     limits: Limits,
     tuning: Vec<cgroup::Setting>,
@@ -71,7 +69,6 @@ impl Runtime {
     fn new(directory: &Path, task: &Task, container: &Container) -> Self {
         Self {
             program: container.runtime.clone(),
-            original: File::open(&container.runtime).ok(),
             options: container.options.clone(),
             limits: task.limits,
             tuning: task.tuning.clone(),
@@ -82,14 +79,9 @@ impl Runtime {
     }
 
     fn command(&self, verb: &str) -> Command {
-        let mut command = match self.original.as_ref().filter(|_| !self.program.exists()) {
-            Some(file) => Command::new(format!(
-                "/proc/{}/fd/{}",
-                std::process::id(),
-                file.as_raw_fd()
-            )),
-            None => Command::new(&self.program),
-        };
+        let copy = self.directory.join(shim::RUNTIME_COPY);
+        let is_removed = !self.program.exists() && copy.exists();
+        let mut command = Command::new(if is_removed { &copy } else { &self.program });
         let state = self.directory.join(STATE);
         command.args(&self.options).arg("--root").arg(state);
         command

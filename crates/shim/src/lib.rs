@@ -34,6 +34,8 @@ pub const CONTROL: &str = "control.sock";
 
 /// The specification of a container, as its OCI runtime reads it.
 pub const SPEC: &str = "config.json";
+/// A link to a copy of the container's runtime. No other runtime can use the container, and its package may be removed.
+pub const RUNTIME_COPY: &str = "runtime-copy";
 
 /// An empty file, which shows that the task was told to end.
 pub const STOPPED: &str = "stopped";

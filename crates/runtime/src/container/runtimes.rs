@@ -3,6 +3,8 @@
 use std::env;
 use std::fmt;
 use std::fs;
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -51,6 +53,22 @@ impl OciRuntime {
 
     pub(crate) fn is_gvisor(&self) -> bool {
         self.program.ends_with("runsc")
+    }
+
+    /// Makes `link` lead to a copy of the program in `copies`, which has one file for each version.
+    pub(crate) fn keep_copy(&self, copies: &Path, link: &Path) -> io::Result<()> {
+        let file = fs::metadata(&self.program)?;
+        let copy = copies.join(format!("{}-{}", file.mtime(), file.len()));
+        if !copy.exists() {
+            fs::create_dir_all(copies)?;
+            let draft = tempfile::NamedTempFile::new_in(copies)?.into_temp_path();
+            fs::copy(&self.program, &draft)?;
+            draft.persist(&copy)?;
+        }
+        if link.is_symlink() {
+            fs::remove_file(link)?;
+        }
+        symlink(copy, link)
     }
 
     /// Options in front of each command.
@@ -149,6 +167,25 @@ pub(crate) fn find_init() -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_of_the_runtime_outlives_its_package() {
+        let directory = tempfile::tempdir().unwrap();
+        let [program, copies, first, second] =
+            ["runc", "copies", "first", "second"].map(|name| directory.path().join(name));
+        fs::copy("/bin/true", &program).unwrap();
+        let runtime = OciRuntime {
+            program,
+            groups: Hierarchy::V2,
+        };
+        for link in [&first, &second, &first] {
+            runtime.keep_copy(&copies, link).unwrap();
+        }
+        fs::remove_file(&runtime.program).unwrap();
+        assert_eq!(fs::read_dir(&copies).unwrap().count(), 1);
+        assert_eq!(fs::read(second).unwrap(), fs::read("/bin/true").unwrap());
+        assert_ne!(fs::metadata(first).unwrap().mode() & 0o100, 0);
+    }
 
     #[test]
     fn controllers_tell_the_version() {
