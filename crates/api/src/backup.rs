@@ -306,7 +306,10 @@ pub struct VolumeToSave {
     /// The path of its repository.
     #[serde(default)]
     pub repository: String,
-    /// Whether it is a directory that no task has written yet, which need not exist.
+    /// The tied directories inside this one, whose files the backup has to have.
+    #[serde(default)]
+    pub inner: Vec<String>,
+    /// Whether it is a directory that need not exist: no task has written it yet, or its services are removed.
     #[serde(default)]
     pub may_be_missing: bool,
     /// The value of `netd.backup` in its services. Only `true` overrides a `false` of the volume.

@@ -36,22 +36,7 @@ pub(super) async fn execute(
             let membership = client.membership().await?;
             return print::object(&membership, &format, cluster::describe, out);
         }
-        ClusterVerb::Backup { file } => {
-            let Backup { data } = client.back_up().await?;
-            write_secret(&file, &data.0)?;
-            let is_locked = client
-                .membership()
-                .await?
-                .cluster
-                .is_some_and(|cluster| cluster.spec.autolock == Some(true));
-            let advice = if is_locked {
-                "the backup is encrypted, and needs the present unlock key"
-            } else {
-                "the backup contains keys, store it securely"
-            };
-            let what = format!("{} bytes: {advice}.", data.0.len());
-            vec![what]
-        }
+        ClusterVerb::Backup { file } => vec![back_up(client, &file).await?],
         ClusterVerb::Restore {
             file: None,
             repository,
@@ -128,6 +113,19 @@ pub(super) async fn execute(
         }
     };
     say(&lines, out)
+}
+
+async fn back_up(client: &Client, file: &Path) -> Result<String, Failure> {
+    let Backup { data } = client.back_up().await?;
+    write_secret(file, &data.0)?;
+    let fields = serde_json::from_slice::<serde_json::Value>(&data.0);
+    let is_locked = fields.is_ok_and(|fields| fields.get("encrypted").is_some());
+    let advice = if is_locked {
+        "the backup is encrypted, and needs the present unlock key"
+    } else {
+        "the backup contains keys, store it securely"
+    };
+    Ok(format!("{} bytes: {advice}.", data.0.len()))
 }
 
 async fn create(client: &Client, founding: &Founding) -> Result<Vec<String>, Failure> {

@@ -8,7 +8,7 @@ use model::Id;
 
 use super::{LABEL, SCHEDULE, Subject, own_dump_obstacle, own_label, restore};
 use crate::draft::Draft;
-use crate::object::{Kind, Node, NodeData, Service, Slot, TaskState};
+use crate::object::{Kind, LeftTies, Node, NodeData, Service, Slot, TaskState};
 use crate::state::State;
 use crate::template;
 use crate::volumes::{claim, ties};
@@ -87,7 +87,8 @@ pub(super) fn decide(draft: &mut Draft) {
             .is_some_and(|service| !service.ties.is_empty())
     };
     if changed.iter().any(is_tied)
-        || !changed.is_empty() && draft.all::<NodeData>().any(|data| data.is_directory())
+        || !(changed.is_empty() && draft.changed(Kind::LeftTies).is_empty())
+            && draft.all::<NodeData>().any(|data| data.is_directory())
     {
         note_directories(draft);
     }
@@ -129,6 +130,24 @@ fn note_directories(draft: &mut Draft) {
                 .or_insert_with(|| NodeData::new(&path.display().to_string(), node));
             data.services.push(service.spec.name.to_string());
             data.has_files |= tie.has_files;
+        }
+    }
+    // The next deploy of a removed service gets its directories back.
+    for data in draft
+        .all::<NodeData>()
+        .filter(|data| data.is_directory() && data.has_files)
+    {
+        let is_left = |name: &String| {
+            let left = draft.named::<LeftTies>(name);
+            left.is_some_and(|left| {
+                left.ties
+                    .iter()
+                    .any(|tie| tie.node.eq_ignore_ascii_case(&data.node))
+            })
+        };
+        if data.services.iter().any(is_left) {
+            let key = (data.node.clone(), PathBuf::from(&data.source));
+            tied.entry(key).or_insert_with(|| NodeData::clone(data));
         }
     }
     // In this order a directory follows those above it.
@@ -264,14 +283,18 @@ pub fn settle_on(draft: &mut Draft, id: Id, node: Id, is_empty: bool) {
     {
         return draft.remove::<NodeData>(id);
     }
-    let is_enabled = draft.backups().is_some();
+    let (is_enabled, is_renamed) = (draft.backups().is_some(), data.name != name);
     draft.change(id, |data: &mut NodeData| {
         data.backup.end_wait();
-        if data.name != name {
+        if is_renamed {
             (data.name, data.node, data.backup.last) = (name, host, None);
             if is_enabled {
                 data.backup.request(now);
             }
         }
     });
+    // A restore from nothing finds data by the managers' state.
+    if is_enabled && is_renamed {
+        super::request(draft, &[Subject::State]);
+    }
 }

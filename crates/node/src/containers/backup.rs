@@ -130,14 +130,14 @@ fn create_like(staging: &Staging, directory: &Path, labels: Labels) -> Result<()
 }
 
 impl Containers {
-    /// Backs up data of this node, as of one moment.
+    /// Backs up data of this node, as of one moment. Also returns the errors of dumps, in spite of which the files are stored.
     pub async fn back_up(
         &self,
         request: &NodeBackup,
         volumes: &[VolumeToSave],
         repositories: &Repositories,
         activity: &Activity,
-    ) -> Result<Vec<BackupSnapshot>> {
+    ) -> Result<(Vec<BackupSnapshot>, Vec<String>)> {
         let lock = Arc::new(self.0.checkpoints.clone().lock_owned().await);
         let mut sources = Vec::new();
         for volume in volumes.iter().cloned() {
@@ -203,10 +203,12 @@ impl Containers {
                     .await?,
             );
         }
-        // The files are stored even if a command has failed.
+        let mut errors = Vec::new();
         for (source, dump) in dumps {
-            let dump =
-                dump.context("the files are stored, but not the output of netd.backup.command")?;
+            let text = "the files are stored, but not the output of netd.backup.command";
+            let Ok(dump) = dump.map_err(|error| errors.push(format!("{text}: {error:#}"))) else {
+                continue;
+            };
             let totals = Totals {
                 files: 1,
                 bytes: dump.bytes,
@@ -217,7 +219,7 @@ impl Containers {
                     .await?,
             );
         }
-        Ok(snapshots)
+        Ok((snapshots, errors))
     }
 
     /// Makes sure that the files are the data.
@@ -237,6 +239,17 @@ impl Containers {
                 exists,
                 "directory {name} is missing: check that its disk is mounted, or restore it"
             );
+            let outer = tokio::fs::canonicalize(name).await?;
+            for inner in &wanted.inner {
+                let real = tokio::fs::canonicalize(inner)
+                    .await
+                    .unwrap_or_else(|_| outer.clone());
+                ensure!(
+                    real.starts_with(&outer),
+                    "{inner} is a link that leads out of {name}, so its files would be missing: mount {} in its place",
+                    real.display()
+                );
+            }
             return Ok(());
         }
         if wanted.source.is_none() {

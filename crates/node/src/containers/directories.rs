@@ -36,7 +36,7 @@ pub(super) fn has_files(path: &Path) -> bool {
 }
 
 impl Containers {
-    /// The IDs of the containers and tasks that mount a directory, or a part of it. This blocks.
+    /// The IDs of the containers and tasks that mount a directory or a part of it, or can write it from above. This blocks.
     pub(super) fn directory_users(&self, path: &Path) -> Vec<String> {
         let real = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
         let uses = |container: &api::Container| {
@@ -46,12 +46,16 @@ impl Containers {
                 .container
                 .iter()
                 .flat_map(|settings| &settings.mounts);
-            let mut sources = mounts
+            mounts
                 .filter(|mount| mount.kind == MountKind::Bind)
-                .filter_map(|mount| mount.source.as_deref());
-            sources.any(|source| {
-                Path::new(source).starts_with(path) || Path::new(source).starts_with(&real)
-            })
+                .any(|mount| {
+                    let overlaps = |source: &Path| {
+                        [path, &real].iter().any(|it| {
+                            source.starts_with(it) || !mount.read_only && it.starts_with(source)
+                        })
+                    };
+                    mount.source.as_deref().map(Path::new).is_some_and(overlaps)
+                })
         };
         self.describe_all(Scope::Tasks)
             .into_iter()
@@ -70,6 +74,8 @@ pub(super) struct NewDirectory {
     target: PathBuf,
     is_mount_point: bool,
     pub(super) staging: Staging,
+    /// The place of the files that the new ones have replaced.
+    earlier: Option<PathBuf>,
 }
 
 impl NewDirectory {
@@ -107,11 +113,12 @@ impl NewDirectory {
             target,
             is_mount_point,
             staging: Staging::at(place),
+            earlier: None,
         })
     }
 
     /// Puts them in the directory's place. Its files stay beside it, as `PATH.old-XXXXXX`.
-    pub(super) fn install(&self) -> io::Result<()> {
+    pub(super) fn install(&mut self) -> io::Result<()> {
         let new = self.staging.data();
         if self.is_mount_point {
             self.move_up(&new)?;
@@ -120,12 +127,22 @@ impl NewDirectory {
             // At no moment is the path missing, or are its files where a later restore would remove them.
             fs::rename(&new, &old)?;
             rustix::fs::renameat_with(CWD, &old, CWD, &self.target, RenameFlags::EXCHANGE)?;
+            self.earlier = Some(old);
         } else if fs::symlink_metadata(&self.target).is_ok() {
             rustix::fs::renameat_with(CWD, &new, CWD, &self.target, RenameFlags::EXCHANGE)?;
         } else {
             fs::rename(&new, &self.target)?;
         }
         Ok(rustix::fs::syncfs(File::open(self.staging.path())?)?)
+    }
+
+    /// Puts the earlier files back, if [`Self::install`] has set any aside.
+    pub(super) fn undo(&self) -> io::Result<()> {
+        if let Some(earlier) = &self.earlier {
+            rustix::fs::renameat_with(CWD, earlier, CWD, &self.target, RenameFlags::EXCHANGE)?;
+            fs::rename(earlier, self.staging.data())?;
+        }
+        Ok(())
     }
 
     fn move_up(&self, new: &Path) -> io::Result<()> {

@@ -130,18 +130,31 @@ impl Containers {
             }
             anyhow::Ok(())
         };
+        let directories = Arc::new(Mutex::new(directories));
         let installing = async {
             stop_all().await?;
-            let install = |new: &NewDirectory| {
+            let install = |new: &mut NewDirectory| {
                 new.install()
                     .with_context(|| format!("replace {}", new.source))
             };
-            spawn_blocking(move || directories.iter().try_for_each(install)).await??;
+            let all = directories.clone();
+            spawn_blocking(move || lock(&all).iter_mut().try_for_each(install)).await??;
             // A standalone container may have been starting.
             stop_all().await?;
             anyhow::Ok(Replacement::install(&volumes, holds).await?)
         };
         let mut result = installing.await;
+        // No task may start on files of two moments.
+        let has_failed = result.is_err();
+        let undo = move || {
+            lock(&directories)
+                .iter()
+                .filter(|_| has_failed)
+                .try_for_each(NewDirectory::undo)
+        };
+        if let Err(error) = spawn_blocking(undo).await? {
+            result = result.with_context(|| format!("the earlier files are not back ({error})"));
+        }
         drop(replacing);
         for source in &sources {
             result = result.and(

@@ -136,10 +136,13 @@ impl Containers {
             .iter()
             .take(1)
             .flat_map(|record| &record.spec.task.labels);
+        // One writer's label does not leave out the data of another.
+        let has_tasks = tasks.clone().next().is_some();
         let of_all = of_first.filter(|(key, value)| {
-            containers
-                .iter()
-                .all(|record| record.spec.task.labels.get(*key) == Some(value))
+            !(has_tasks && *key == LABEL)
+                && containers
+                    .iter()
+                    .all(|record| record.spec.task.labels.get(*key) == Some(value))
         });
         let labels = of_all
             .chain(&volume.settings.labels)

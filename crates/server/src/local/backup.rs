@@ -37,7 +37,7 @@ pub(crate) async fn serve(
         }
         match &request.step {
             BackupStep::Save(volumes) => {
-                outcome.snapshots = agent
+                (outcome.snapshots, outcome.warnings) = agent
                     .containers
                     .back_up(&request, volumes, &repositories, &activity)
                     .await

@@ -20,6 +20,12 @@ netctl backup now dumped >&2
 refuses 'without reading' netctl backup restore dumped --dump
 update dumped --label-add netd.backup.load=cat
 netctl backup restore dumped --dump >&2
+# A restore takes the files of a backup whose dump has failed.
+inside dumped sh -c 'echo latest >/data/row'
+update dumped --label-add netd.backup.command=false
+refuses 'the files are stored' netctl backup now dumped
+netctl backup restore dumped >&2
+eventually prints latest inside dumped cat /data/row
 update dumped --label-add 'netd.backup.command=seq 100000'
 inside dumped sh -c 'echo row >/data/row'
 netctl backup now dumped >&2

@@ -1,11 +1,13 @@
 //! Does the work that `control::backups` asks for, while this manager is the leader, and records its results.
 
+use std::path::Path;
 use std::time::Duration;
 
 use api::{BackupSnapshot, BackupStep, TaskCommand, VolumeToSave};
 use backup::{Activity, RepositoryError};
 use control::backups::{self, Subject, Work};
-use control::{LoadState, State};
+use control::{LoadState, Node, Service, State};
+use model::Id;
 use raft::Manager;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -159,6 +161,9 @@ async fn execute(session: &BackupSession, work: &Work) -> Result<Vec<BackupSnaps
     let state = &session.state;
     match work {
         Work::Save(node, subjects) => {
+            if subjects.iter().any(|it| it.data(state).is_some()) {
+                check_name(state, *node)?;
+            }
             let has_failed = |subject: &&Subject| {
                 subject
                     .record(state)
@@ -179,7 +184,20 @@ async fn execute(session: &BackupSession, work: &Work) -> Result<Vec<BackupSnaps
                     .collect(),
             );
             let saved = session.ask(*node, step).await?;
-            check_undamaged(session).map(|()| saved.snapshots)
+            check_undamaged(session)?;
+            let Some(error) = saved.warnings.first() else {
+                return Ok(saved.snapshots);
+            };
+            // The attempt has failed, but a restore has to take these files.
+            for subject in subjects {
+                let name = subject.name(state);
+                if let Some(files) = saved.snapshots.iter().find(|it| it.name == name) {
+                    session
+                        .record(&[*subject], |record, _| record.set_last(good(files)))
+                        .await?;
+                }
+            }
+            Err(failed(error))
         }
         Work::Restore(node, subjects) => recovery::restore_awaited(session, *node, subjects).await,
         Work::Survey => {
@@ -203,6 +221,19 @@ async fn execute(session: &BackupSession, work: &Work) -> Result<Vec<BackupSnaps
             check_undamaged(session).map(|()| vec![saved])
         }
         Work::Retention => expire(session).await.map(|()| Vec::new()),
+    }
+}
+
+/// A node's own data goes by its name. Of two nodes with one name, the second may lack the files, or be another's machine.
+fn check_name(state: &State, node: Id) -> Result<(), Refusal> {
+    let host = state.node_name(node);
+    let mut all = state.all::<Node>();
+    match all.find(|other| other.id != node && other.description.hostname == host) {
+        Some(earlier) => Err(failed(format!(
+            "two nodes are named {host}: run `netctl node recover {host}` if the new one lacks its files, and then `netctl node rm {}`",
+            earlier.id
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -282,11 +313,17 @@ fn to_save(state: &State, subject: Subject) -> VolumeToSave {
         subject.data(state),
         subject.record(state).is_some_and(|record| record.had_data),
     );
+    let writers = data.iter().flat_map(|data| &data.services);
+    let writers = Vec::from_iter(writers.filter_map(|name| state.named::<Service>(name)));
+    let tied = writers.iter().flat_map(|service| service.holding_ties());
+    let is_inner =
+        |path: &String| data.is_some_and(|data| Path::new(path).starts_with(&data.source));
     VolumeToSave {
+        inner: tied.map(|tie| tie.source).filter(is_inner).collect(),
         name: subject.name(state).to_owned(),
         source: data.map(|data| data.source.clone()),
         repository: path_of(state, subject),
-        may_be_missing: !had_data && data.is_some_and(|data| !data.has_files),
+        may_be_missing: data.is_some_and(|data| !had_data && !data.has_files || writers.is_empty()),
         label: label(backups::LABEL)
             .filter(|value| *value != "false")
             .map(str::to_owned),

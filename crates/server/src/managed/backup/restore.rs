@@ -326,15 +326,15 @@ pub(super) async fn install(
     until: Until,
 ) -> Result<(), Refusal> {
     check_jobs(&session.state, &picks)?;
-    // The repository of format 9 has the managers' state, so no worker gets a key to it.
+    // A key opens a whole repository, so a worker gets none to that of format 9, or to that of other data.
     let needs_copies = session.backups.key_seed.is_some() && !session.is_manager(node);
+    let is_foreign =
+        |pick: &Pick| pick.snapshot.repository == SHARED || pick.snapshot.name != pick.name;
     for pick in picks
         .iter_mut()
-        .filter(|pick| needs_copies && pick.snapshot.repository == SHARED)
+        .filter(|pick| needs_copies && is_foreign(pick))
     {
-        let repository = session
-            .prepare(&layout::path_of(&pick.snapshot.name))
-            .await?;
+        let repository = session.prepare(&layout::path_of(&pick.name)).await?;
         pick.snapshot = repository.copy(&session.access(), &pick.snapshot).await?;
     }
     let steps = Vec::from_iter(picks.iter().map(Pick::for_node));

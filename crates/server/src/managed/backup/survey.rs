@@ -105,6 +105,12 @@ pub(super) async fn run(
         .into_iter()
         .take(MAX_LISTED)
         .collect();
+    // The containers of a node that is silent still need their images.
+    if result.is_err() || session.state.all::<Node>().any(|node| !node.is_present()) {
+        for (digest, name) in &session.backups.container_images {
+            images.entry(digest.clone()).or_insert_with(|| name.clone());
+        }
+    }
     if images.len() > MAX_LISTED {
         result = result.and(Err(failed(format!("standalone containers have more than {MAX_LISTED} images that no registry has: push some"))));
     }

@@ -126,6 +126,21 @@ fn backups_cover_what_is_written_unless_all_its_writers_say_no() {
 }
 
 #[test]
+fn the_directory_of_a_removed_service_stays_in_backups() {
+    let mut lab = lab();
+    lab.enable_backups();
+    let db = lab.start(with_stated_tie(with_directory("db", "/srv/db"), "n1"));
+    lab.command(|draft| {
+        draft.change(db, |service: &mut Service| service.ties[0].has_files = true);
+    });
+    lab.decide();
+    lab.command(|draft| command::remove_service(draft, db).unwrap());
+    lab.pass(60 * SECOND);
+    assert!(lab.state.get::<Service>(db).is_none());
+    assert_eq!(lab.covered(), ["/srv/db@n1"]);
+}
+
+#[test]
 fn a_label_replaces_the_schedule_of_the_cluster() {
     let mut lab = lab();
     lab.enable_backups();
