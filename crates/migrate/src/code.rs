@@ -130,7 +130,7 @@ codes! {
     Tunnel "tunnel" ByCode, "The check `tunnel` of `netctl doctor` fails.";
     Twice "twice" ByCode, "A single task without a port would run twice for some seconds.";
     Underlay "underlay" ByCode, "The check `underlay` of `netctl doctor` fails.";
-    Unnamed "unnamed" ByCode, "In a return, an unnamed volume with files gets a name, which later deploys to the swarm have to state.";
+    Unnamed "unnamed" ByCode, "In a return, an unnamed volume with files gets a name, which later deploys to the swarm have to state. A second move before such a deploy takes that name away.";
     Unused "unused" ByCode, "A volume also has files on a node without a task, which stay in dockerd.";
     Vips "vips" ByCode, "A service names a VIP, which changes.";
     Writers "writers" ByCode, "A deploy to the swarm would start a second writer of a job's files.";

@@ -289,7 +289,7 @@ impl Check<'_> {
                 continue;
             };
             if spec::returned_mounts(&service.spec).any(|it| it["Source"] == copy.source) {
-                self.note(format!("volume {} becomes the unnamed one at {name} again: take it out of the Compose file, or first deploy that to the swarm", copy.source));
+                self.remarks.add(Code::Unnamed, format!("volume {} would become the unnamed one at {name} again: if the Compose file states it, first deploy that file to the swarm", copy.source));
             } else if copy.unnamed_at.is_some() && copy.had_files {
                 self.note(format!("its unnamed volume {name} moves with it; if it returns to the swarm, its Compose file has to state the name that the volume then has"));
             }
