@@ -106,11 +106,13 @@ async fn now(
     while !detach && !awaited.is_empty() {
         let (index, item) = poll(async || {
             let all = client.backup_status().await?.items;
-            let activities = Vec::from_iter(
+            let mut activities = Vec::from_iter(
                 all.iter()
                     .map(|it| it.progress.as_str())
                     .filter(|it| !it.is_empty()),
             );
+            // The volumes of one task share a backup.
+            activities.dedup();
             if !activities.is_empty() {
                 line.show(&activities.join("; "));
             }

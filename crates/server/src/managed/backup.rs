@@ -213,6 +213,9 @@ pub(crate) async fn list(
     name: Option<String>,
 ) -> Result<Vec<BackupSnapshot>, Refusal> {
     let session = BackupSession::latest(agent, Activity::default()).await?;
+    let name = name
+        .map(|name| restore::full_name(&session.state, &name, None))
+        .transpose()?;
     let paths = name.as_deref().map_or_else(
         || session.all_paths(),
         |name| repositories::paths_for(name).collect(),

@@ -112,10 +112,14 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<api::Volume>, Refusal> 
 }
 
 fn backup(state: &State, name: &str, node: Id) -> Option<api::BackupItem> {
-    let volume = state
+    let owned = state
         .named::<Volume>(name)
-        .filter(|it| it.owner == Some(node))?;
-    super::backup::status::item(state, control::backups::Subject::Volume(volume.id))
+        .filter(|it| it.owner == Some(node));
+    let name = owned.map_or_else(
+        || format!("{name}@{}", state.node_name(node)),
+        |volume| volume.name.clone(),
+    );
+    super::backup::status::item(state, control::backups::Subject::named(state, &name)?)
 }
 
 pub(super) fn ownership(

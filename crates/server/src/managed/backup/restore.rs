@@ -52,6 +52,11 @@ pub(crate) async fn volumes(
             .iter()
             .map(|name| full_name(&session.state, name, request.node.as_deref()));
         request.volumes = named.collect::<Result<_, _>>()?;
+        let from = request
+            .from
+            .as_ref()
+            .map(|name| full_name(&session.state, name, None));
+        request.from = from.transpose()?;
         let named = request.volumes.clone();
         let node = place(&session, &mut request)?;
         let picks = pick(&session, &request, &named).await?;
@@ -72,7 +77,11 @@ pub(crate) async fn volumes(
 }
 
 /// The name in `netctl backup status`, for a path or a volume without an owner that only one node has, or the `wanted` one.
-fn full_name(state: &State, name: &str, wanted: Option<&str>) -> Result<String, Refusal> {
+pub(super) fn full_name(
+    state: &State,
+    name: &str,
+    wanted: Option<&str>,
+) -> Result<String, Refusal> {
     let source = if name.len() > 1 {
         name.trim_end_matches('/')
     } else {

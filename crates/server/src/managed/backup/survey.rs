@@ -91,6 +91,12 @@ pub(super) async fn run(
             let known: &mut String = images.entry(digest).or_default();
             if session.is_manager(node) {
                 *known = name;
+            } else if let Some(name) = name
+                .parse::<images::Name>()
+                .ok()
+                .filter(|_| known.is_empty())
+            {
+                *known = format!("restored/{}/{}", host.to_ascii_lowercase(), name.short());
             }
         }
     }
