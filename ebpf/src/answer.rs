@@ -6,6 +6,7 @@ mod echo;
 mod limit;
 mod neighbour;
 mod reset;
+mod size_probe;
 mod too_big;
 mod unreachable;
 
@@ -20,6 +21,8 @@ pub(crate) use arp::answer as arp;
 pub(crate) use direct_return::answer as direct_return;
 pub(crate) use echo::answer as echo;
 pub(crate) use neighbour::answer as neighbour;
+pub(crate) use size_probe::answer as size_probe;
+pub(crate) use too_big::is_due as can_report_size;
 
 use crate::{
     deliver, drops, encapsulation,
@@ -133,38 +136,22 @@ fn write_rejection_here(skb: Skb, header: &Header) -> Result<bool, DropReason> {
     Ok(true)
 }
 
-/// Reports the tunnel MTU to the sender, with `source` as the source address. Counted like a drop.
+/// Reports `mtu` to the sender, with `source` as the source address. Counted like a drop.
 ///
 /// # Errors
 /// [`DropReason::TooBig`] if the packet must not be answered.
-#[inline(always)]
-pub(crate) fn too_big(
-    skb: Skb,
-    header: &Header,
-    source: &Address,
-    back: ReplyPath,
-) -> Result<Verdict, DropReason> {
-    exceeds(skb, header, source, back, 0)
-}
-
-/// As [`too_big`], with another MTU unless it is 0.
 #[inline(never)]
-pub(crate) fn exceeds(
+pub(crate) fn too_big(
     skb: Skb,
     header: &Header,
     source: &Address,
     back: ReplyPath,
     mtu: u16,
 ) -> Result<Verdict, DropReason> {
-    if !too_big::is_due(header) || !limit::admits() {
+    if !can_report_size(header) || !limit::admits() {
         return Err(DropReason::TooBig);
     }
     let length = skb.len();
-    let mtu = if mtu == 0 {
-        deliver::settings()?.overlay_mtu
-    } else {
-        mtu
-    };
     too_big::write(skb, header, source, mtu)?;
     send_counted(skb, (DropReason::TooBig, length), back)
 }

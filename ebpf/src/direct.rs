@@ -66,9 +66,11 @@ pub(crate) fn pass(
         }
     };
     extend();
-    if flow.delivery.kind == delivery::TUNNEL && !size::fits(skb, header)? {
+    if flow.delivery.kind == delivery::TUNNEL
+        && let Some(mtu) = size::fit(skb, header, (net, flow.delivery.target), false)?
+    {
         let source = vip::hairpin_client(net, header)?;
-        return answer::too_big(skb, header, &source, reply_path(skb, iface));
+        return answer::too_big(skb, header, &source, reply_path(skb, iface), mtu);
     }
     vip::apply_forward(skb, header, flow)?;
     deliver::by_translation(skb, net, flow, MeshDirection::Forward)

@@ -6,21 +6,22 @@
 
 mod device;
 pub(crate) mod encrypted;
+pub(crate) mod fragmenter;
 mod native;
 pub(crate) mod probe;
 pub(crate) mod routed;
 
-use abi::{Address, DropReason, NetId, Settings, TunnelKey, Verdict, Vtep, vtep};
+use abi::{Address, DropReason, NetId, Settings, SizeProbe, TunnelKey, Verdict, Vtep, vtep};
 
 use crate::{
+    global::global,
     link,
     maps::{SENDERS, VTEP_IDS, VTEPS},
+    size,
     skb::Skb,
 };
 
-pub(crate) use native::{Decapsulated, OuterHeaders, decapsulate};
-
-const ETHERNET: u32 = 14;
+pub(crate) use native::{Decapsulated, OuterHeaders, decapsulate, divert_fragment};
 
 /// Outer addresses and VNI of a received packet.
 #[derive(Clone, Copy, Default)]
@@ -35,10 +36,8 @@ pub(crate) struct Origin {
     pub(crate) is_encrypted: bool,
 }
 
-/// Sends the packet to the node `number` in network `net`.
-///
-/// The outer header has DF set: packets that do not fit are dropped and counted here, because
-/// fragmented tunnels are slow.
+/// Sends the packet to the node `number` in network `net`. The outer header has DF set, unless the packet is too large for the
+/// path.
 #[inline(never)]
 pub(crate) fn send(
     skb: Skb,
@@ -47,31 +46,63 @@ pub(crate) fn send(
     number: u32,
 ) -> Result<Verdict, DropReason> {
     link::clear_tag(skb);
-    let (remote, local) = if let Some(network) = encrypted::network(net)
-        && network.flags & abi::encrypted::SENDS != 0
+    if !size::is_small(skb) && needs_fragments(skb, net, number) {
+        return send_in_fragments(skb, net, number);
+    }
+    let (remote, local) = ends(skb, net, number)?;
+    if routed::is_enabled()
+        && net != settings.ingress_net
+        && net != SizeProbe::NET
+        && encrypted::sending(net).is_none()
+        && routed::send(skb, net, number, remote)
     {
-        encrypted::ends(skb, number, network.mtu.into())?
-    } else {
-        let remote = vtep(number).ok_or(DropReason::NoVtep)?;
-        let local = vtep(0).ok_or(DropReason::NoVtep)?;
-        if skb.gso_size() == 0 && skb.len() > u32::from(settings.overlay_mtu) + ETHERNET {
-            return Err(DropReason::TooBig);
-        }
-        if routed::is_enabled()
-            && net != settings.ingress_net
-            && routed::send(skb, net, number, remote)
-        {
-            return Ok(Verdict::REDIRECTED);
-        }
-        (remote, &local.address)
-    };
+        return Ok(Verdict::REDIRECTED);
+    }
     if remote.flags & vtep::NATIVE != 0 {
         let verdict = native::send(skb, settings, net, remote, local)?;
         if verdict != Verdict::PASS {
             return Ok(verdict);
         }
     }
-    device::send(skb, settings, net, &remote.address, local)
+    device::send(skb, net, &remote.address, local, false)
+}
+
+/// The node `number` and this node's address, both inside the tunnel for an encrypted network.
+#[inline(always)]
+fn ends(
+    skb: Skb,
+    net: NetId,
+    number: u32,
+) -> Result<(&'static Vtep, &'static Address), DropReason> {
+    if let Some(mtu) = encrypted::sending(net) {
+        return encrypted::ends(skb, number, mtu.into());
+    }
+    let remote = vtep(number).ok_or(DropReason::NoVtep)?;
+    Ok((remote, &vtep(0).ok_or(DropReason::NoVtep)?.address))
+}
+
+global! {
+    fn needs_fragments(skb: Skb, net: NetId, number: u32) -> bool = needs_fragments_here as needs_fragments;
+
+    /// Leaves the packet to the VXLAN device and the IP stack, which fragments it.
+    fn send_in_fragments(skb: Skb, net: NetId, number: u32) -> Result<Verdict, DropReason>
+        = send_in_fragments_here as send_in_fragments;
+}
+
+#[inline(always)]
+fn needs_fragments_here(skb: Skb, net: NetId, number: u32) -> bool {
+    let room = size::room(net, number);
+    // The IP stack fragments WireGuard's own packets for the path, so only the tunnel's device is a limit.
+    size::exceeds(skb, encrypted::sending(net).unwrap_or(room))
+}
+
+#[inline(always)]
+fn send_in_fragments_here(skb: Skb, net: NetId, number: u32) -> Result<Verdict, DropReason> {
+    let (remote, local) = ends(skb, net, number)?;
+    if remote.address.is_v4() {
+        return device::send(skb, net, &remote.address, local, true);
+    }
+    fragmenter::send(skb, net, number)
 }
 
 /// Reads the tunnel metadata of a packet on the VXLAN device; false if there is none.

@@ -23,7 +23,7 @@ use crate::{
     balance,
     drops::now_ns,
     global::global,
-    maps::{KEY, KeySlot, TRANSLATION, slot},
+    maps::{KeySlot, TRANSLATION, slot},
     skb::Skb,
 };
 
@@ -213,7 +213,7 @@ fn may_reassign(owner: &Entry) -> bool {
 /// Copies a key to a per-CPU slot, to save stack.
 #[inline(always)]
 pub(crate) fn keep(key: FlowKey) -> Result<&'static FlowKey, DropReason> {
-    let kept = slot(&KEY)?;
+    let kept = KeySlot::Kept.get()?;
     *kept = key;
     Ok(kept)
 }
@@ -222,7 +222,7 @@ pub(crate) fn keep(key: FlowKey) -> Result<&'static FlowKey, DropReason> {
 /// call would need stack during it.
 #[inline(always)]
 pub(crate) fn keep_forward(net: NetId, header: &Header) -> Result<&'static FlowKey, DropReason> {
-    let kept = slot(&KEY)?;
+    let kept = KeySlot::Kept.get()?;
     *kept = forward_key(net, header);
     Ok(kept)
 }
@@ -230,7 +230,7 @@ pub(crate) fn keep_forward(net: NetId, header: &Header) -> Result<&'static FlowK
 /// As [`keep_forward`], for a backend's packet.
 #[inline(always)]
 pub(crate) fn keep_reverse(net: NetId, header: &Header) -> Result<&'static FlowKey, DropReason> {
-    let kept = slot(&KEY)?;
+    let kept = KeySlot::Kept.get()?;
     *kept = reverse_key(net, header);
     Ok(kept)
 }

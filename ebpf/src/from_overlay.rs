@@ -1,7 +1,7 @@
 //! Packets received from other nodes through the tunnel.
 
 use abi::{
-    Address, DropReason, Endpoint, EndpointKind, Header, HeaderError, NetId, Verdict, endpoint,
+    Address, DropReason, Endpoint, EndpointKind, Header, HeaderError, NetId, SizeProbe, Verdict, endpoint,
 };
 
 use crate::{
@@ -49,6 +49,9 @@ pub(crate) fn receive(
         Ok(()) => {}
         Err(HeaderError::Arp | HeaderError::NotIp) => return Err(DropReason::UnknownEtherType),
         Err(HeaderError::Malformed(reason)) => return Err(reason),
+    }
+    if origin.net == SizeProbe::NET {
+        return answer::size_probe(skb, origin);
     }
     encrypted::check(origin)?;
     let settings = deliver::settings()?;

@@ -9,7 +9,8 @@ use crate::{
     action::Parsed,
     answer::{self, ReplyPath},
     deliver::{self, policy},
-    direct, encapsulation,
+    direct,
+    encapsulation::{self, fragmenter},
     flows::FastPath,
     masquerade, mesh,
     mesh::Client,
@@ -38,6 +39,9 @@ pub(crate) fn run(skb: Skb, header: &mut Header, parsed: Parsed) -> Result<Verdi
         return Err(DropReason::NeighbourNoise);
     }
     if header.destination.is_group() {
+        if iface.flags & iface::FRAGMENTER != 0 {
+            return fragmenter::convert(skb, header);
+        }
         return Err(DropReason::Multicast);
     }
     // Also matches an interface without an address of this family, which is all zero.
@@ -108,7 +112,8 @@ fn reply_path(skb: Skb, iface: &Iface) -> ReplyPath {
 #[inline(always)]
 fn fast_path(net: NetId, skb: Skb, iface: &Iface, target: &Endpoint, header: &Header) -> FastPath {
     let collides = target.flags & endpoint::BACKEND != 0 && direct::may_collide(header);
-    if collides || (target.vtep != 0 && !size::fits_unsegmented(skb)) {
+    let fits = || !size::is_syn(header) && size::fits_unsegmented(skb, net, target.vtep);
+    if collides || (target.vtep != 0 && !fits()) {
         FastPath::Slow
     } else if iface.flags & iface::BACKEND != 0 {
         vip::fast_path_reply(skb, net, header)
@@ -135,9 +140,11 @@ fn to_task(
         && let Some(translation) = vip::reply(skb, net, header)
     {
         vip::apply_reply(skb, header, translation)?;
-    } else if target.vtep != 0 && !size::fits(skb, header)? {
+    } else if target.vtep != 0
+        && let Some(mtu) = size::fit(skb, header, (net, target.vtep), false)?
+    {
         let source = vip::hairpin_client(net, header)?;
-        return answer::too_big(skb, header, &source, reply_path(skb, iface));
+        return answer::too_big(skb, header, &source, reply_path(skb, iface), mtu);
     }
     deliver::to_endpoint(skb, net, target)
 }
@@ -223,7 +230,7 @@ fn to_outside(
         return Ok(verdict);
     }
     match masquerade::send(skb, header) {
-        Err(DropReason::TooBig) => answer::exceeds(
+        Err(DropReason::TooBig) => answer::too_big(
             skb,
             header,
             &header.destination,

@@ -3,7 +3,7 @@
 
 mod l3;
 
-use abi::{DropReason, Header, Observer, Verdict, protocol, vtep};
+use abi::{DropReason, Fragment, Header, Observer, Verdict, protocol, vtep};
 use aya_ebpf::bindings::{TC_ACT_REDIRECT, TC_ACT_SHOT, TC_ACT_UNSPEC};
 
 use crate::{
@@ -41,10 +41,7 @@ pub(crate) fn receive(skb: Skb) -> i32 {
     }
     let mut origin = Origin::default();
     let mut decapsulated = encapsulation::decapsulate(skb, local, &mut origin);
-    if is_encrypted && decapsulated == Decapsulated::No {
-        return TC_ACT_UNSPEC;
-    }
-    if is_encrypted && !encrypted::resolve(&mut origin) {
+    if is_encrypted && decapsulated != Decapsulated::No && !encrypted::resolve(&mut origin) {
         return action::end(skb, Observer::FromOverlay, Err(DropReason::WrongVtep));
     }
     if decapsulated == Decapsulated::Diverted {
@@ -53,6 +50,15 @@ pub(crate) fn receive(skb: Skb) -> i32 {
     let Some((header, parsed)) = action::begin(skb) else {
         return TC_ACT_SHOT;
     };
+    if decapsulated == Decapsulated::No {
+        let is_fragment = parsed.is_ok() && header.fragment != Fragment::Whole;
+        if is_fragment && encapsulation::divert_fragment(skb, local, header) {
+            return TC_ACT_REDIRECT;
+        }
+        if is_encrypted {
+            return TC_ACT_UNSPEC;
+        }
+    }
     if decapsulated == Decapsulated::No && routed::is_enabled() && parsed.is_ok() {
         match routed::receive(skb, header, &mut origin) {
             Ok(Verdict::PASS) => {}

@@ -15,7 +15,7 @@ use crate::{
     answer, deliver,
     flows::{self, Translation},
     global::global,
-    maps::{BACKENDS, QUOTE, QUOTED, slot},
+    maps::{BACKENDS, KeySlot, QUOTE, slot},
     mesh::{self, Client},
     skb::{HelperRead, Skb},
 };
@@ -189,7 +189,7 @@ fn frontend_key(net: NetId, quote: &Quote) -> Option<&'static mut FlowKey> {
 /// the forward entry as the client sent it.
 #[inline(always)]
 fn client_key(net: NetId, quote: &Quote, side: Side) -> Option<&'static mut FlowKey> {
-    let key = slot(&QUOTED).ok()?;
+    let key = KeySlot::Quoted.get().ok()?;
     key.net = net;
     key.client = quote.source;
     key.server = quote.destination;

@@ -9,7 +9,7 @@
 use abi::{
     Address, Affinity, AffinityKey, Backend, DropCounter, DropReason, EncryptedNetwork, Endpoint,
     EndpointKey, ErrorCredit, Flow, FlowKey, FragmentKey, FragmentPorts, Header, Iface, Load,
-    Locality, NetId, Netns, Network, Probe, PublishedKey, Quote, Service, ServiceKey, Settings,
+    Locality, NetId, Netns, Network, Path, Probe, PublishedKey, Quote, Service, ServiceKey, Settings,
     SocketRole, SocketTranslation, SocketTranslations, Vtep,
 };
 use aya_ebpf::{
@@ -56,6 +56,9 @@ pub(crate) static CHANGED: Array<u64, 1> = Array::new();
 
 #[btf_map]
 pub(crate) static VTEPS: Array<Vtep, 4096> = Array::new();
+
+#[btf_map]
+pub(crate) static PATHS: Array<Path, 4096> = Array::new();
 
 #[btf_map]
 pub(crate) static VTEP_IDS: HashMap<Address, u32, 4096, GROWS> = HashMap::new();
@@ -162,25 +165,38 @@ pub(crate) static OPENING: PerCpuArray<Opening, 1> = PerCpuArray::new();
 #[btf_map]
 pub(crate) static TRANSLATION: PerCpuArray<Translation, 1> = PerCpuArray::new();
 
-/// The fast path's copy of a flow entry, without counters.
-#[btf_map]
-pub(crate) static SETTLED: PerCpuArray<Flow, 1> = PerCpuArray::new();
+/// Flow entries outside of their maps.
+#[derive(Clone, Copy)]
+pub(crate) enum FlowSlot {
+    /// The fast path's copy, without counters.
+    Settled,
+    New,
+}
 
 #[btf_map]
-pub(crate) static KEY: PerCpuArray<FlowKey, 1> = PerCpuArray::new();
+static FLOW_COPIES: PerCpuArray<Flow, 2> = PerCpuArray::new();
 
-/// Further keys, which may be in use at the same time.
+impl FlowSlot {
+    #[inline(always)]
+    pub(crate) fn get(self) -> Result<&'static mut Flow, DropReason> {
+        slot_at(&FLOW_COPIES, self as u32)
+    }
+}
+
+/// Keys of flows, which may be in use at the same time.
 #[derive(Clone, Copy)]
 pub(crate) enum KeySlot {
+    Kept,
     Passed,
     Opposite,
     Opened,
     Arrived,
+    Quoted,
 }
 
 /// One map for all of them: Linux 6.1 allows a program 64.
 #[btf_map]
-static KEYS: PerCpuArray<FlowKey, 4> = PerCpuArray::new();
+static KEYS: PerCpuArray<FlowKey, 6> = PerCpuArray::new();
 
 impl KeySlot {
     #[inline(always)]
@@ -193,13 +209,7 @@ impl KeySlot {
 pub(crate) static PIECE: PerCpuArray<FragmentKey, 1> = PerCpuArray::new();
 
 #[btf_map]
-pub(crate) static NEW_FLOW: PerCpuArray<Flow, 1> = PerCpuArray::new();
-
-#[btf_map]
 pub(crate) static QUOTE: PerCpuArray<Quote, 1> = PerCpuArray::new();
-
-#[btf_map]
-pub(crate) static QUOTED: PerCpuArray<FlowKey, 1> = PerCpuArray::new();
 
 #[btf_map]
 pub(crate) static ROUTE: PerCpuArray<FibLookup, 1> = PerCpuArray::new();

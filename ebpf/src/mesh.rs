@@ -128,7 +128,7 @@ pub(crate) fn from_client(
                 return Err(DropReason::Martian);
             }
             if let Err(reason) = open(skb, service, header, client) {
-                return reject(skb, header, reason, client);
+                return answer::reject(skb, header, reason, reply_path(skb, header, client));
             }
             flows::translation()?
         }
@@ -139,10 +139,11 @@ pub(crate) fn from_client(
             reclaim(skb, net, header, client)?;
         }
         vip::apply_forward(skb, header, translation)?;
-    } else if size::fits(skb, header)? {
-        size::clamp(skb, header)?;
-    } else {
-        return reject(skb, header, DropReason::TooBig, client);
+    } else if let Some(mtu) = size::fit(skb, header, (net, translation.delivery.target), false)?
+        && !is_between_nodes(header)
+    {
+        let back = reply_path(skb, header, client);
+        return answer::too_big(skb, header, &header.destination, back, mtu);
     }
     deliver::by_translation(skb, net, translation, MeshDirection::Forward)
 }
@@ -196,18 +197,17 @@ fn reply_here(
         return Ok(Verdict::PASS);
     };
     if translation.delivery.kind == delivery::MESH {
-        if !size::fits(skb, header)? {
+        if let Some(mtu) = size::fit(skb, header, (net, translation.delivery.target), true)? {
             let source = vip::hairpin_client(net, header)?;
             let back = ReplyPath::Task {
                 ifindex: skb.ifindex(),
                 mac: iface.mac,
             };
-            return answer::too_big(skb, header, &source, back);
+            return answer::too_big(skb, header, &source, back, mtu);
         }
-        size::clamp(skb, header)?;
     } else if translation.delivery.kind == delivery::DIRECT {
         // The client's packets still pass through the mesh.
-        size::clamp(skb, header)?;
+        size::clamp(skb, header, net, translation.via)?;
     }
     vip::apply_reply(skb, header, translation)?;
     deliver::by_translation(skb, net, translation, MeshDirection::Reply)
@@ -421,16 +421,18 @@ fn reply_delivery(skb: Skb, client: Client<'_>) -> Delivery {
     }
 }
 
-/// Rejects the client's packet, with the frontend as the source address.
+/// Whether the packet is from another node to this node's underlay address. An ICMP error would lower the size of that node's
+/// path to this one.
 #[inline(never)]
-fn reject(
-    skb: Skb,
-    header: &Header,
-    reason: DropReason,
-    client: Client<'_>,
-) -> Result<Verdict, DropReason> {
+fn is_between_nodes(header: &Header) -> bool {
+    encapsulation::address(0) == Some(header.destination) && encapsulation::is_node(&header.source)
+}
+
+/// The path back to the client, with the frontend as the source address.
+#[inline(always)]
+fn reply_path(skb: Skb, header: &Header, client: Client<'_>) -> ReplyPath {
     let ifindex = skb.ifindex();
-    let back = match client {
+    match client {
         Client::Uplink => ReplyPath::Uplink {
             verdict: route::redirect(skb, ifindex, &header.source, &header.destination),
         },
@@ -438,16 +440,5 @@ fn reject(
             ifindex,
             mac: iface.mac,
         },
-    };
-    if reason == DropReason::TooBig {
-        // Another node would lower its path MTU to this one, for VXLAN too.
-        if encapsulation::address(0) == Some(header.destination)
-            && encapsulation::is_node(&header.source)
-        {
-            return Err(reason);
-        }
-        answer::too_big(skb, header, &header.destination, back)
-    } else {
-        answer::reject(skb, header, reason, back)
     }
 }

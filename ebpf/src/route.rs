@@ -3,7 +3,7 @@
 
 pub(crate) mod outbound;
 
-use abi::{Address, Flow, Header, Verdict, iface, protocol, tcp};
+use abi::{Address, DropReason, Flow, Header, Verdict, iface, protocol, tcp};
 use aya_ebpf::helpers::generated::{
     bpf_fib_lookup, bpf_redirect_neigh, bpf_sk_lookup_udp, bpf_sk_release, bpf_skc_lookup_tcp,
 };
@@ -119,6 +119,19 @@ pub(crate) fn redirect(skb: Skb, arrival: u32, destination: &Address, source: &A
     match redirect_by_route(skb, arrival, destination, source) {
         0 => Verdict::neighbour(arrival),
         interface => Verdict::routed(interface),
+    }
+}
+
+/// Redirects a packet of this node by its routes.
+#[inline(always)]
+pub(crate) fn to_node(
+    skb: Skb,
+    destination: &Address,
+    source: &Address,
+) -> Result<Verdict, DropReason> {
+    match redirect_by_route(skb, LOOPBACK, destination, source) {
+        0 => Err(DropReason::NoVtep),
+        interface => Ok(Verdict::routed(interface)),
     }
 }
 

@@ -10,7 +10,7 @@ use aya_ebpf::{
     EbpfContext,
     bindings::{__sk_buff, BPF_F_PSEUDO_HDR, bpf_adj_room_mode::BPF_ADJ_ROOM_MAC, bpf_sock},
     helpers::generated::{
-        bpf_csum_update, bpf_l4_csum_replace, bpf_skb_adjust_room, bpf_skb_change_tail,
+        bpf_csum_update, bpf_l4_csum_replace, bpf_skb_adjust_room, bpf_skb_change_proto, bpf_skb_change_tail,
         bpf_skb_load_bytes, bpf_skb_pull_data, bpf_skb_store_bytes,
     },
     programs::TcContext,
@@ -280,6 +280,13 @@ impl Skb {
         } else {
             Err(DropReason::Rewrite)
         }
+    }
+
+    /// Makes an IPv4 packet one of IPv6, with 20 more bytes after the Ethernet header; false if the kernel refuses.
+    #[inline(always)]
+    pub(crate) fn change_to_v6(self) -> bool {
+        // SAFETY: the helper checks its arguments; nothing points into the packet.
+        unsafe { bpf_skb_change_proto(self.raw, abi::ethertype::IPV6.to_be(), 0) == 0 }
     }
 
     /// Adds or removes room after the Ethernet header; false, with the packet unchanged, if the

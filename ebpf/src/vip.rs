@@ -70,8 +70,10 @@ pub(crate) fn forward(
         flows::keep_from_fast_path(iface.net, header);
         return answer::reject(skb, header, DropReason::Policy, back);
     }
-    if translation.delivery.kind == delivery::TUNNEL && !size::fits(skb, header)? {
-        return answer::too_big(skb, header, &hairpin_client(iface.net, header)?, back);
+    if translation.delivery.kind == delivery::TUNNEL
+        && let Some(mtu) = size::fit(skb, header, (iface.net, translation.delivery.target), false)?
+    {
+        return answer::too_big(skb, header, &hairpin_client(iface.net, header)?, back, mtu);
     }
     apply_forward(skb, header, translation)?;
     deliver::by_translation(skb, iface.net, translation, MeshDirection::Forward)

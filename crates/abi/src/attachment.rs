@@ -44,6 +44,8 @@ pub mod iface {
     pub const AUDIT: u32 = 1 << 6;
     /// Not an attachment but an uplink through which the programs masquerade, with its primary addresses.
     pub const UPLINK: u32 = 1 << 7;
+    /// Not an attachment but the near end of the [`fragmenter`](crate::fragmenter).
+    pub const FRAGMENTER: u32 = 1 << 8;
 }
 
 /// Key of `endpoints`.
@@ -162,7 +164,7 @@ pub struct Vtep {
     /// The node's underlay address; IPv4 mapped, or IPv6.
     pub address: Address,
     /// The next hop towards the node on `ifindex`: a router or the node itself. Unspecified if the
-    /// VXLAN device encapsulates.
+    /// VXLAN device encapsulates. In slot 0 the first address of the [`fragmenter`](crate::fragmenter), if there is one.
     pub next_hop: Address,
     /// The egress uplink towards the node, in slot 0 the device of the encrypted underlay; 0 if
     /// the VXLAN device encapsulates.
@@ -184,4 +186,6 @@ pub mod vtep {
     pub const ENCRYPTED: u32 = 1 << 2;
     /// In slot 0: the device of the encrypted underlay has no Ethernet header.
     pub const RAW_TUNNEL: u32 = 1 << 3;
+    /// The VXLAN device encapsulates, but IPv6 fragments may bypass the IP stack: neither IPsec nor the route changes them.
+    pub const PLAIN_ROUTE: u32 = 1 << 4;
 }

@@ -79,7 +79,7 @@ reasons! {
     OrphanFragment = 21, "orphan-fragment";
     /// The flow table is full.
     TableFull = 22, "table-full";
-    /// Larger than the tunnel can carry; a sender of TCP or UDP was told, unless it is another node.
+    /// Larger than the path can carry, and it may not be fragmented; the sender was told.
     TooBig = 23, "too-big";
     /// The frame of the mesh names a backend that this node does not know, yet or any more.
     UnknownBackend = 24, "unknown-backend";

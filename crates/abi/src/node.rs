@@ -27,7 +27,7 @@ pub struct Settings {
     pub vxlan_ifindex: u32,
     /// UDP port of the VXLAN underlay.
     pub data_path_port: u16,
-    /// MTU of the overlay: the largest IP packet that fits into the tunnel, in bytes.
+    /// MTU of the overlay in bytes: that of tasks. The path to a node may carry less.
     pub overlay_mtu: u16,
     /// Not zero if any port is published on specific addresses, which needs a second lookup.
     pub addressed_ports: u32,

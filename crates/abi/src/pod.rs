@@ -5,7 +5,7 @@ use crate::{
     Address, Affinity, AffinityKey, AllowedKey, Backend, Correction, DenialCount, DenialKey,
     DropCounter, DropSample, EncryptedNetwork, Endpoint, EndpointKey, Flow, FlowKey, FragmentKey,
     FragmentPorts, Identity, Iface, Lease, LeaseKey, Load, Locality, NatEntry, NatKey, Neighbour,
-    NetId, Netns, NetnsNetwork, Network, PathProbe, PortRange, PrefixKey, Probe, PublishedKey,
+    NetId, Netns, NetnsNetwork, Network, Path, PathProbe, PortRange, PrefixKey, Probe, PublishedKey,
     RuleKey, Service, ServiceKey, Settings, SocketTranslation, SocketTranslations, Subnet,
     SubnetKey, TraceRecord, TrafficCount, TrafficKey, Vtep,
 };
@@ -22,6 +22,7 @@ macro_rules! pod {
 }
 
 pod!(
+    Path,
     Address,
     NatEntry,
     NatKey,

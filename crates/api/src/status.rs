@@ -98,6 +98,8 @@ pub struct Vtep {
     pub interface: Option<String>,
     /// The neighbour there: a router, or the node itself.
     pub next_hop: Option<IpAddr>,
+    /// The largest outer packet on the path to it, in bytes; `null` until that is known.
+    pub mtu: Option<u32>,
     /// Whether packets of tasks go without encapsulation; `null` without that setting.
     pub routed: Option<bool>,
     /// Why they do not.

@@ -81,6 +81,8 @@ pub struct CheckInput {
     /// The ports with which the programs masquerade, and the number of packets that have found none.
     pub(crate) masquerade: Option<(abi::PortRange, u64)>,
     pub(crate) paths: Paths,
+    /// The largest outer packet to each other node, in bytes.
+    pub(crate) path_mtus: BTreeMap<IpAddr, u32>,
     /// Tasks on other nodes to ping through the tunnel.
     pub(crate) targets: Vec<PingTarget>,
     /// Mount point of the BPF file system.
@@ -178,14 +180,15 @@ impl CheckInput {
 
 impl CheckInput {
     /// Adds the usage of the maps, and the tasks of the present state: they come and go.
-    pub(crate) fn completed(&self, bpffs: PathBuf, desired: Option<&Desired>, maps: &Maps) -> Self {
+    pub(crate) fn completed(&self, bpffs: PathBuf, desired: Option<&Desired>, maps: &Maps, path_mtus: BTreeMap<IpAddr, u32>) -> Self {
         let targets = desired
             .zip(self.underlay.as_ref())
-            .map(|(desired, underlay)| tunnel::targets(desired, OverlayMtu::of(desired, underlay)));
+            .map(|(desired, underlay)| tunnel::targets(desired, OverlayMtu::of(desired, underlay), &path_mtus));
         Self {
             bpffs,
             map_usage: tables::map_usage(maps).unwrap_or_default(),
             targets: targets.unwrap_or_default(),
+            path_mtus,
             masquerade: self.masquerade.map(|(ports, _)| {
                 (
                     ports,

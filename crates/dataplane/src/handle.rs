@@ -27,6 +27,7 @@ use crate::lower::{self, Facts};
 use crate::names::{LinkName, Names};
 use crate::next_hops::NextHopCache;
 use crate::observe::{self, Node, Nodes, Sources};
+use crate::path_sizes::PathSizes;
 use crate::plan::{Change, Observed};
 use crate::policy::{Identities, Policy};
 use crate::ports::KernelSockets;
@@ -36,7 +37,7 @@ use crate::record::Record;
 use crate::rejection::{self, Rejections};
 use crate::repair;
 use crate::resolver;
-use crate::routing::{self, Router};
+use crate::routing::Router;
 use crate::status::{Status, Warnings, open_firewalls, port_warnings};
 use crate::tables::{MapUsage, PreviousTables};
 use crate::tampering::{Expected, Host, Tampering, Watched};
@@ -51,6 +52,7 @@ mod guard;
 mod open;
 mod quarantine;
 mod rejections;
+mod soft_state;
 mod tunnel_route;
 mod upkeep;
 
@@ -146,6 +148,7 @@ pub struct Dataplane {
     forwards_for_others: bool,
     next_hops: NextHopCache,
     router: Router,
+    path_sizes: PathSizes,
     /// Has [`crate::route_mtus::run`] once the programs masquerade.
     route_mtus: tokio::task::JoinSet<()>,
     /// Results of the direct return test by node.
@@ -289,21 +292,6 @@ impl Dataplane {
             repaired,
             ..self.conclude(whole, outcome, rejected)?
         })
-    }
-
-    /// Brings the status up to date, and the candidates for routing, which are a part of it.
-    fn update_status(&mut self, desired: &Desired, facts: &Facts, index: &BTreeMap<LinkName, u32>) {
-        self.status.update(desired, facts, &self.maps);
-        let routing = self.status.check_input.routing.clone();
-        let neighbours = self.status.vteps.iter().filter_map(|(number, address)| {
-            let uplink = routing.nodes.get(address)?.as_ref()?;
-            Some((*number, (*address, *index.get(uplink)?)))
-        });
-        self.router.update(routing::Input {
-            address: desired.address,
-            neighbours: neighbours.collect(),
-            routing,
-        });
     }
 
     /// Puts the problems of a pass into the status.

@@ -17,6 +17,7 @@ pub(crate) mod nft;
 pub(crate) mod notifications;
 pub(crate) mod ping;
 pub(crate) mod requirements;
+pub(crate) mod size_probe;
 pub(crate) mod sock_diag;
 pub(crate) mod sockets;
 pub(crate) mod sysctl;

@@ -28,6 +28,7 @@ mod names;
 mod namespace;
 mod next_hops;
 mod observe;
+mod path_sizes;
 mod plan;
 pub mod policy;
 mod ports;

@@ -5,6 +5,7 @@ pub(crate) mod direct_return;
 pub(crate) mod encapsulation;
 pub(crate) mod encryption;
 mod firewall;
+mod fragmenter;
 pub(crate) mod ipsec;
 mod node;
 mod pairs;
@@ -162,14 +163,6 @@ pub(crate) fn lower(desired: &Desired, facts: &Facts) -> Result<KernelState, Vec
             OverlayMtu::LEAST
         }
     };
-    let least = mtu.plain;
-    if least < LEAST_MTU {
-        problems.push(Problem::new(
-            ProblemCode::Underlay,
-            format!("the underlay leaves {least} bytes for the overlay"),
-            format!("at least {LEAST_MTU}: a larger mtu on the underlay"),
-        ));
-    }
     let mut kernel_state = KernelState {
         tunnel: Some((
             facts.names.tunnel(),
@@ -255,7 +248,7 @@ fn least_mtu(facts: &Facts) -> u32 {
     const ETHERNET: u32 = 1500;
     let uplinks = facts.uplinks.values().filter(|it| it.program().is_some());
     let mtus = uplinks.map(|uplink| uplink.mtu);
-    mtus.filter(|mtu| *mtu >= LEAST_MTU + 70)
+    mtus.filter(|mtu| *mtu >= LEAST_MTU)
         .min()
         .unwrap_or(ETHERNET)
 }

@@ -2,6 +2,7 @@
 //! host.
 
 use std::fmt;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use abi::hash::murmur3_32;
@@ -48,9 +49,9 @@ pub(crate) enum LinkRole {
     Encrypted,
     Attachment,
     Gateway,
-    /// The near end of the node's own attachment.
+    /// The near end of a pair within the node's namespace: its own attachment, or the fragmenter.
     Node,
-    /// The far end of the node's own attachment.
+    /// The far end of such a pair.
     NodeFar,
 }
 
@@ -105,6 +106,21 @@ impl Names {
         link(&format!("ni{}", self.tag))
     }
 
+    /// The near end of the [`abi::fragmenter`].
+    pub(crate) fn fragmenter(&self) -> LinkName {
+        link(&format!("nf{}", self.tag))
+    }
+
+    /// The far end of the fragmenter, which has the route.
+    pub(crate) fn fragmenter_far(&self) -> LinkName {
+        link(&format!("nh{}", self.tag))
+    }
+
+    /// The first of the fragmenter's addresses: a /18 in 240.0.0.0/5, which is reserved (RFC 1112 §4).
+    pub(crate) fn fragmenter_block(&self) -> Ipv4Addr {
+        Ipv4Addr::from_bits(0xf000_0000 | murmur3_32(self.instance.as_bytes(), 0) >> 19 << 14)
+    }
+
     /// Name prefix of all gateway attachments.
     pub(crate) fn gateway_prefix(&self) -> String {
         format!("ng{}", self.tag)
@@ -147,8 +163,8 @@ pub(crate) fn parse(name: &str) -> Option<(LinkRole, &str)> {
         ("ne", 0) => LinkRole::Encrypted,
         ("nd", 7) => LinkRole::Attachment,
         ("ng", 7) => LinkRole::Gateway,
-        ("nn", 0) => LinkRole::Node,
-        ("ni", 0) => LinkRole::NodeFar,
+        ("nn" | "nf", 0) => LinkRole::Node,
+        ("ni" | "nh", 0) => LinkRole::NodeFar,
         _ => return None,
     };
     (hex && coded).then_some((role, tag))

@@ -30,7 +30,8 @@ pub(crate) struct Peers {
 
 impl Peers {
     pub(crate) fn of(desired: &Desired) -> Self {
-        if desired.encapsulation == Encapsulation::Device {
+        // The programs send the fragments of IPv6 for any carrier.
+        if desired.encapsulation == Encapsulation::Device && desired.address.is_ipv4() {
             return Self::default();
         }
         Self {
@@ -67,7 +68,6 @@ impl Peers {
             let hop = names.get(&hop.index).map(|link| NextHop {
                 link: link.clone(),
                 address: hop.address,
-                mtu: hop.mtu,
                 is_encapsulating: hop.is_encapsulating,
                 ipsec,
             });

@@ -1,6 +1,7 @@
 //! Reads the data plane from any thread, without waiting for a pass.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
@@ -58,10 +59,8 @@ impl Reader {
     /// Input of [`crate::run_checks`]; `bpffs` is the mount point of the BPF file system.
     #[must_use]
     pub fn check_input(&self, bpffs: PathBuf) -> CheckInput {
-        let input = self
-            .status
-            .check_input
-            .completed(bpffs, self.desired.as_ref(), &self.maps);
+        let (desired, sizes) = (self.desired.as_ref(), self.path_mtus());
+        let input = (self.status.check_input).completed(bpffs, desired, &self.maps, sizes);
         CheckInput {
             paths: self.paths.borrow().clone(),
             ..input
@@ -74,8 +73,17 @@ impl Reader {
         let mut status = self.status.clone();
         status.flow_capacity = self.maps.flows.capacity();
         status.paths = self.paths.borrow().clone();
+        status.path_mtus = self.path_mtus();
         status.programs = self.attached();
         status
+    }
+
+    fn path_mtus(&self) -> BTreeMap<IpAddr, u32> {
+        let size = |(number, node): (&u32, &IpAddr)| {
+            let path = self.maps.routing.paths.get(number).ok()??;
+            (path.address == (*node).into()).then_some((*node, path.mtu.into()))
+        };
+        self.status.vteps.range(1..).filter_map(size).collect()
     }
 
     fn attached(&self) -> BTreeMap<&'static str, BTreeSet<String>> {

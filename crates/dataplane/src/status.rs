@@ -38,6 +38,8 @@ pub struct Status {
     pub node_routes: BTreeMap<IpAddr, NodeRoute>,
     /// The present results of probes for routing without encapsulation.
     pub paths: Paths,
+    /// The largest outer packet to each other node in bytes, by underlay address.
+    pub path_mtus: BTreeMap<IpAddr, u32>,
     /// Interfaces by attached program; for socket hooks, the cgroup.
     pub programs: BTreeMap<&'static str, BTreeSet<String>>,
     /// Host interface of each attachment, by the endpoint's name.

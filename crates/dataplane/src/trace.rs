@@ -44,6 +44,10 @@ pub trait Tables {
     fn tunnel(&self, number: u32) -> Option<Address>;
     /// A node by its number; 0 is this node.
     fn vtep(&self, number: u32) -> Option<Vtep>;
+    /// The size of the path to a node, if it is known.
+    fn path(&self, _node: u32) -> Option<abi::Path> {
+        None
+    }
     /// Whether a network's packets of one family go to a node without encapsulation, once they flow.
     fn is_routed(&self, _node: u32, _net: NetId, _destination: IpAddr) -> bool {
         false
@@ -291,7 +295,8 @@ impl Simulation<'_> {
             Carrier::Native
         };
         let sends = |it: &EncryptedNetwork| it.flags & encrypted::SENDS != 0;
-        if self.tables.encrypted(net).is_some_and(|it| sends(&it)) {
+        let is_encrypted = self.tables.encrypted(net).is_some_and(|it| sends(&it));
+        if is_encrypted {
             let Some(inner) = self.tables.tunnel(number) else {
                 self.record("tunnels", number.to_string(), "the node has no key yet");
                 return Err(DropReason::NoTunnel.into());
@@ -310,6 +315,11 @@ impl Simulation<'_> {
             number.to_string(),
             format!("{to}, carrier {carrier}"),
         );
+        if let Some(path) = self.tables.path(number).filter(|it| it.mtu != 0) {
+            let inner = if is_encrypted { path.encrypted } else { path.plain };
+            let size = format!("MTU {}, of which this network has {inner}", path.mtu);
+            self.record("paths", number.to_string(), size);
+        }
         Ok(Outcome::Node {
             to,
             net,

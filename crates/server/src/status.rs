@@ -40,7 +40,7 @@ pub(crate) async fn show(agent: &ThisNode) -> Result<Status, Refusal> {
         overlay_mtu: state.applied.as_ref().map(|applied| applied.overlay_mtu),
         carrier: kind(device.as_ref()),
         carrier_reason: device,
-        vteps: vteps(&state, &kernel.attached.paths),
+        vteps: vteps(&state, &kernel.attached),
         encryption: encryption::encryption(agent),
         programs: programs(&kernel.attached),
         topology: topology(&state.load),
@@ -69,13 +69,13 @@ fn kind(device: Option<&String>) -> String {
     kind.to_owned()
 }
 
-fn vteps(state: &agent::State, paths: &dataplane::Paths) -> Vec<Vtep> {
+fn vteps(state: &agent::State, attached: &Attached) -> Vec<Vtep> {
     let (Some(topology), Some(applied)) = (&state.topology, &state.applied) else {
         return Vec::new();
     };
     let vtep = |(name, node): (&model::NodeName, &topology::Node)| {
         let way = applied.ways.get(&node.address)?;
-        let path = paths.get(&node.address);
+        let path = attached.paths.get(&node.address);
         Some(Vtep {
             node: name.to_string(),
             address: node.address,
@@ -83,6 +83,7 @@ fn vteps(state: &agent::State, paths: &dataplane::Paths) -> Vec<Vtep> {
             carrier_reason: way.device.clone(),
             interface: way.interface.clone(),
             next_hop: way.next_hop,
+            mtu: attached.path_mtus.get(&node.address).copied(),
             routed: path.map(Result::is_ok),
             routed_reason: path.and_then(|it| it.err()).map(|it| it.to_string()),
         })

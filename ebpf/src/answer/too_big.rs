@@ -23,10 +23,9 @@ const V4_LENGTH: u16 = 8 + 7 * 4;
 const PADDING: u32 = 2;
 
 /// Whether the packet may be answered: TCP or UDP, at most the first fragment, without IP options
-/// or other extension headers. IPv4 packets without DF are answered as well, because the programs do not
-/// fragment.
+/// or other extension headers.
 #[inline(always)]
-pub(super) fn is_due(header: &Header) -> bool {
+pub(crate) fn is_due(header: &Header) -> bool {
     let is_known = header.protocol == protocol::TCP || header.protocol == protocol::UDP;
     let l4 = match header.family {
         Family::V4 => V4_ICMP,

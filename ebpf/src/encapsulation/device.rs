@@ -1,14 +1,14 @@
 //! Encapsulation by the collect-metadata VXLAN device, which takes the tunnel key of each packet
 //! (`Documentation/networking/vxlan.rst`, `bpf_skb_set_tunnel_key`).
 
-use abi::{Address, DropReason, NetId, Settings, Verdict};
+use abi::{Address, DropReason, NetId, Verdict};
 use aya_ebpf::{
     bindings::{BPF_F_DONT_FRAGMENT, BPF_F_TUNINFO_IPV6, BPF_F_ZERO_CSUM_TX, bpf_tunnel_key},
     helpers::generated::{bpf_skb_get_tunnel_key, bpf_skb_set_tunnel_key},
 };
 
 use super::Origin;
-use crate::skb::Skb;
+use crate::{deliver, skb::Skb};
 
 /// `struct bpf_tunnel_key` of the kernel without its unions. IPv4 addresses are in the first word
 /// in host byte order, IPv6 addresses in network byte order.
@@ -36,10 +36,10 @@ const TTL: u8 = 64;
 #[inline(never)]
 pub(super) fn send(
     skb: Skb,
-    settings: &Settings,
     net: NetId,
     remote: &Address,
     local: &Address,
+    may_fragment: bool,
 ) -> Result<Verdict, DropReason> {
     let mut key = TunnelKey {
         id: net.0,
@@ -48,7 +48,10 @@ pub(super) fn send(
     };
     // No UDP checksum, also over IPv6: native decapsulation accepts only such packets, and every
     // node's device is configured to accept them.
-    let mut flags = u64::from(BPF_F_DONT_FRAGMENT | BPF_F_ZERO_CSUM_TX);
+    let mut flags = u64::from(BPF_F_ZERO_CSUM_TX);
+    if !may_fragment {
+        flags |= u64::from(BPF_F_DONT_FRAGMENT);
+    }
     if remote.is_v4() {
         key.remote[0] = u32::from_be(remote.v4_word());
         key.local[0] = u32::from_be(local.v4_word());
@@ -61,7 +64,7 @@ pub(super) fn send(
     // SAFETY: `raw` points to an initialised key of the size given.
     let result = unsafe { bpf_skb_set_tunnel_key(skb.raw(), raw, KEY_SIZE, flags) };
     if result == 0 {
-        Ok(Verdict::device(settings.vxlan_ifindex))
+        Ok(Verdict::device(deliver::settings()?.vxlan_ifindex))
     } else {
         Err(DropReason::Rewrite)
     }

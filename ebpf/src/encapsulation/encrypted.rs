@@ -5,7 +5,7 @@ use abi::{Address, DropReason, EncryptedNetwork, NetId, Vtep, encrypted, etherty
 
 use aya_ebpf::helpers::generated::bpf_check_mtu;
 
-use super::{ETHERNET, Origin, native, vtep as node};
+use super::{Origin, native, vtep as node};
 use crate::{
     global::global,
     maps::{ENCRYPTED, INSIDE, TUNNELS, VTEP_IDS, slot},
@@ -18,13 +18,20 @@ const DESTINATION: usize = 24;
 
 /// The entry of an encrypted network, or of one that is being switched.
 #[inline(always)]
-pub(super) fn network(net: NetId) -> Option<EncryptedNetwork> {
+fn network(net: NetId) -> Option<EncryptedNetwork> {
     if node(0)?.flags & vtep::ENCRYPTED == 0 {
         return None;
     }
     let network = ENCRYPTED.get_ptr(net)?;
     // SAFETY: the pointer came from the map during this run; an aligned word.
     Some(unsafe { *network })
+}
+
+/// The MTU of a network whose packets to other nodes are encrypted.
+#[inline(always)]
+pub(crate) fn sending(net: NetId) -> Option<u16> {
+    let network = network(net)?;
+    (network.flags & encrypted::SENDS != 0).then_some(network.mtu)
 }
 
 /// The node `number` and this node's address inside the tunnel, for a packet of a network with this MTU.
@@ -44,9 +51,6 @@ global! {
 
 #[inline(always)]
 fn find_path_here(skb: Skb, number: u32, mtu: u32) -> Result<(), DropReason> {
-    if skb.gso_size() == 0 && skb.len() > mtu + ETHERNET {
-        return Err(DropReason::TooBig);
-    }
     let remote = inside(number).ok_or(DropReason::NoTunnel)?;
     if !has_device(skb, remote.ifindex, mtu) {
         remote.flags = 0;
@@ -134,7 +138,7 @@ fn is_for_tunnel(skb: Skb, header: usize) -> bool {
 
 /// A node's address inside the tunnel.
 #[inline(always)]
-fn inner(number: u32) -> Option<&'static Address> {
+pub(super) fn inner(number: u32) -> Option<&'static Address> {
     let address = TUNNELS.get_ptr(number)?;
     // SAFETY: the pointer came from the map during this run; an entry only ever changes with its node.
     Some(unsafe { &*address })

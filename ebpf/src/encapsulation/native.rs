@@ -2,7 +2,7 @@
 //! node's IP stack. Uncommon packets are left to the device.
 
 use abi::{
-    Address, Bytes, DropReason, MeshDirection, MeshHeader, NetId, Settings, Verdict, Vtep,
+    Address, Bytes, DropReason, Fragment, Header, MeshDirection, MeshHeader, NetId, Settings, Verdict, Vtep,
     ethertype, protocol, vtep,
     vxlan::{self, Inner, OVERHEAD_V4, OVERHEAD_V6, Outer, OuterV4, OuterV6},
 };
@@ -20,6 +20,7 @@ use aya_ebpf::{
 
 use super::Origin;
 use crate::{
+    fragments,
     global::global,
     maps::{OUTER, SETTINGS, slot},
     route::NextHop,
@@ -57,6 +58,9 @@ const LOOPBACK: u32 = 1;
 const LOOPBACK_MAC: [u8; 6] = [0; 6];
 /// MF flag and fragment offset in the IPv4 header.
 const FRAGMENT: u16 = 0x3fff;
+
+/// Stands for the underlay in the keys of `FRAGMENTS`.
+const OUTER_FRAGMENTS: NetId = NetId(NetId::GATEWAY.0 + 1);
 
 /// The group bit of an Ethernet address.
 const GROUP: u8 = 1;
@@ -180,7 +184,7 @@ pub(crate) fn decapsulate(skb: Skb, local: &Vtep, origin: &mut Origin) -> Decaps
         return if origin.local.is_unspecified() {
             Decapsulated::No
         } else {
-            divert(skb, local, origin)
+            divert(skb, local, &origin.remote)
         };
     };
     let is_segmented_later =
@@ -192,7 +196,7 @@ pub(crate) fn decapsulate(skb: Skb, local: &Vtep, origin: &mut Origin) -> Decaps
         -GROWTH_V6
     };
     if !shrink(skb, growth, inner.is_v6(), flags) {
-        return divert(skb, local, origin);
+        return divert(skb, local, &origin.remote);
     }
     origin.net = inner.net;
     if skb.store(0, &inner.ethernet).is_err() {
@@ -205,14 +209,33 @@ pub(crate) fn decapsulate(skb: Skb, local: &Vtep, origin: &mut Origin) -> Decaps
 /// firewall might drop it: since other packets are decapsulated before the firewall, there may be
 /// no rule for VXLAN.
 #[inline(never)]
-fn divert(skb: Skb, local: &Vtep, origin: &Origin) -> Decapsulated {
+fn divert(skb: Skb, local: &Vtep, remote: &Address) -> Decapsulated {
     let is_open = local.flags & vtep::LOOPBACK != 0;
-    if !is_open || super::number(&origin.remote).is_none() || skb.store(0, &LOOPBACK_MAC).is_err() {
+    if !is_open || super::number(remote).is_none() || skb.store(0, &LOOPBACK_MAC).is_err() {
         return Decapsulated::No;
     }
     // SAFETY: takes numbers only, and checks them.
     unsafe { bpf_redirect(LOOPBACK, u64::from(BPF_F_INGRESS)) };
     Decapsulated::Diverted
+}
+
+/// As [`divert`], for a fragment of VXLAN to this node; false for other fragments.
+#[inline(never)]
+pub(crate) fn divert_fragment(skb: Skb, local: &Vtep, header: &mut Header) -> bool {
+    if header.protocol != protocol::UDP || header.destination != local.address {
+        return false;
+    }
+    let port = SETTINGS.get(0).map_or(0, |it| it.data_path_port);
+    let is_vxlan = if header.fragment == Fragment::Later {
+        fragments::recall(OUTER_FRAGMENTS, header).is_ok()
+    } else if header.destination_port == port {
+        fragments::remember(OUTER_FRAGMENTS, header);
+        true
+    } else {
+        fragments::forget(OUTER_FRAGMENTS, header);
+        false
+    };
+    is_vxlan && divert(skb, local, &header.source) == Decapsulated::Diverted
 }
 
 #[inline(always)]

@@ -7,7 +7,7 @@ use abi::{Direction, Flow, FlowKey, Fragment, Header, Seen, Side, delivery, prot
 use super::entry::{count, matches, owns, still_has_tag, ticks};
 use crate::{
     drops::now_ns,
-    maps::{EMBRYOS, FLOWS, SETTLED, slot},
+    maps::{EMBRYOS, FLOWS, FlowSlot},
     size,
     skb::Skb,
 };
@@ -75,7 +75,7 @@ fn lookup(
             None => return FastPath::Miss,
         },
     };
-    let Ok(copy) = slot(&SETTLED) else {
+    let Ok(copy) = FlowSlot::Settled.get() else {
         return FastPath::Slow;
     };
     let (entry, tag) = (flow, key.tag());
@@ -106,7 +106,7 @@ fn lookup(
     // Only the entry of the packet's own direction has its delivery.
     let is_own_direction = (key.side == Side::Reverse as u8) == (direction == Direction::Reply);
     let is_tunnelled = matches!(flow.delivery.kind, delivery::TUNNEL | delivery::MESH);
-    if is_own_direction && is_tunnelled && !size::fits_unsegmented(skb) {
+    if is_own_direction && is_tunnelled && !size::fits_unsegmented(skb, key.net, flow.delivery.target) {
         return FastPath::Slow;
     }
     // SAFETY: as in `Entry::flow`; racing writers may lose a count.

@@ -12,7 +12,7 @@ use crate::{
     drops::now_ns,
     global::global,
     loads,
-    maps::{EMBRYOS, KeySlot, NEW_FLOW, OPENING, TRANSLATION, slot},
+    maps::{EMBRYOS, FlowSlot, KeySlot, OPENING, TRANSLATION, slot},
     skb::Skb,
 };
 
@@ -114,7 +114,7 @@ pub(crate) fn open_from_mesh(
 /// Adds the forward entry after the reverse one.
 #[inline(never)]
 fn add_forward(header: &Header, opening: &Opening) -> Result<(), DropReason> {
-    let forward = slot(&NEW_FLOW)?;
+    let forward = FlowSlot::New.get()?;
     forward.peer = opening.address;
     forward.peer_port = opening.port;
     forward.client = opening.client;
@@ -185,7 +185,7 @@ fn add_reverse_here(skb: Skb, header: &Header, opening: &Opening, port: u16) -> 
     if !remove_stale(key, header) {
         return false;
     }
-    let Ok(reverse) = slot(&NEW_FLOW) else {
+    let Ok(reverse) = FlowSlot::New.get() else {
         return false;
     };
     fill(reverse, skb, header, opening);
@@ -204,7 +204,7 @@ fn add_reverse_here(skb: Skb, header: &Header, opening: &Opening, port: u16) -> 
 /// [`DropReason::TableFull`] if the map is full.
 #[inline(never)]
 pub(crate) fn open_forward(skb: Skb, header: &Header, opening: &Opening) -> Result<(), DropReason> {
-    let forward = slot(&NEW_FLOW)?;
+    let forward = FlowSlot::New.get()?;
     fill(forward, skb, header, opening);
     forward.seen |= Seen::SINGLE;
     forward.delivery = opening.forward;

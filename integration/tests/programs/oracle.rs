@@ -202,16 +202,13 @@ impl Oracle {
         Ok(Action::Sent(to_mac(sent, endpoint.mac)))
     }
 
-    /// Sends the packet to another node, if that is known and the packet fits.
+    /// Sends the packet to another node, if that is known.
     fn tunnel(&self, packet: &Packet, sent: Sent, node: u32) -> Verdict {
         self.ready()?;
         if self.node(node).is_none() || self.node(0).is_none() {
             return Err(DropReason::NoVtep);
         }
-        let limit = usize::from(self.contents.settings.overlay_mtu) + 14;
-        if packet.gso_size == 0 && packet.frame.len() > limit {
-            return Err(DropReason::TooBig);
-        }
+        self.check_fragments(packet, &sent, node)?;
         let iface = self.contents.ifaces.get(&packet.ifindex);
         let net = iface
             .filter(|iface| !is_gateway(iface))

@@ -33,6 +33,7 @@ impl Shown for Status {
             vteps: vec![Vtep {
                 node: "n2".to_owned(),
                 address: Ipv4Addr::new(192, 0, 2, 12).into(),
+                mtu: Some(1400),
                 carrier: "device".to_owned(),
                 carrier_reason: Some("there is no route".to_owned()),
                 routed: None,
@@ -85,6 +86,7 @@ pub(crate) fn describe(status: &Status, now: SystemTime) -> Vec<String> {
         format!("Since:\t{}", moment(status.since, now)),
         format!("Underlay:\t{}", underlay(status.underlay.as_ref())),
         format!("Overlay MTU:\t{}", cell::optional(status.overlay_mtu)),
+        format!("Path MTU:\t{}", path_mtus(status)),
         format!("Carrier:\t{}", carrier(status)),
         format!("Topology:\t{}", topology(&status.topology, now)),
         format!("Networks:\t{}", counts.networks),
@@ -180,6 +182,26 @@ fn carrier(status: &Status) -> String {
         .chain(routed)
         .chain(others)
         .collect()
+}
+
+/// The sizes of the paths, with the nodes behind those that are narrower than the underlay.
+fn path_mtus(status: &Status) -> String {
+    let mut sizes = BTreeMap::<_, Vec<_>>::new();
+    for vtep in &status.vteps {
+        sizes.entry(vtep.mtu).or_default().push(vtep.node.as_str());
+    }
+    let is_alike = sizes.len() == 1;
+    let own = status.underlay.as_ref().map(|it| it.mtu);
+    let sizes = sizes.into_iter().map(|(size, nodes)| {
+        let nodes = match (size == own, is_alike) {
+            (true, true) => "all nodes".to_owned(),
+            (true, false) => "all others".to_owned(),
+            (false, _) => nodes.join(", "),
+        };
+        format!("{} to {nodes}", cell::optional(size))
+    });
+    let sizes = Vec::from_iter(sizes);
+    cell::optional((!sizes.is_empty()).then(|| sizes.join("; ")))
 }
 
 fn topology(topology: &Topology, now: SystemTime) -> String {

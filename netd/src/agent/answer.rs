@@ -249,6 +249,7 @@ fn attached(status: Status, topology: Option<&Topology>) -> Attached {
         flow_capacity: u64::from(status.flow_capacity),
         maps: status.map_usage,
         paths: status.paths,
+        path_mtus: status.path_mtus,
     }
 }
 

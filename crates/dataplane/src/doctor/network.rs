@@ -7,9 +7,6 @@ use crate::kernel::ping::{self, PingResult};
 use crate::kernel::{direct_return, ethtool};
 use crate::lower::direct_return::DirectReturn;
 
-/// Minimum MTU of IPv6.
-const LEAST_MTU: u32 = 1280;
-
 /// Interface features that speed up tunnel traffic, each with the effect of its absence.
 const FEATURES: [(&str, &str); 3] = [
     (
@@ -30,7 +27,7 @@ const CHECKSUMS: [&str; 3] = [
     "tx-checksum-ipv6",
 ];
 
-/// Whether the underlay MTU is large enough for the tunnel.
+/// The MTUs of the underlay and of the other uplinks.
 pub(super) fn mtu(input: &CheckInput) -> Vec<Finding> {
     let (Some(underlay), Some(overlay)) = (&input.underlay, input.overlay_mtu) else {
         return vec![Finding::fail(
@@ -44,13 +41,7 @@ pub(super) fn mtu(input: &CheckInput) -> Vec<Finding> {
         "the underlay carries {} bytes, the overlay {overlay}",
         underlay.mtu
     );
-    let mut findings = vec![if overlay < LEAST_MTU {
-        let needed = LEAST_MTU + (underlay.mtu - overlay);
-        let advice = format!("an MTU of {needed} bytes or more on the underlay");
-        Finding::fail("mtu", &underlay.interface, message, advice)
-    } else {
-        Finding::ok("mtu", &underlay.interface, message)
-    }];
+    let mut findings = vec![Finding::ok("mtu", &underlay.interface, message)];
     let others = input
         .uplinks
         .iter()
@@ -108,16 +99,17 @@ fn judge_offloads(link: &str, off: &[(&str, &str)]) -> Finding {
     )
 }
 
-/// Whether the other nodes answer pings, small and of full MTU.
+/// Whether the other nodes answer pings, small and of the size of their paths.
 pub(super) fn reach(input: &CheckInput) -> Vec<Finding> {
     let Some(underlay) = &input.underlay else {
         return Vec::new();
     };
     let peers: Vec<IpAddr> = input.peers.iter().copied().collect();
-    match ping::ping(&peers, underlay.mtu) {
+    let mtu = |peer: &IpAddr| input.path_mtus.get(peer).copied().unwrap_or(underlay.mtu);
+    match ping::ping(&peers, mtu) {
         Ok(answers) => answers
             .into_iter()
-            .map(|(peer, echo)| judge_echo(peer, echo, underlay.mtu))
+            .map(|(peer, echo)| judge_echo(peer, echo, mtu(&peer)))
             .collect(),
         Err(error) => vec![Finding::warn(
             "underlay",

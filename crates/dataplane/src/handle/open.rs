@@ -15,6 +15,7 @@ use crate::lock::{self, Lock};
 use crate::names::Names;
 use crate::next_hops::NextHopCache;
 use crate::observe::Node;
+use crate::path_sizes::PathSizes;
 use crate::policy::{Identities, Policy};
 use crate::ports::KernelSockets;
 use crate::problem::{Problem, ProblemCode};
@@ -77,6 +78,7 @@ impl Dataplane {
             netlink: Netlink::open().map_err(refused)?,
             programs,
             router: Router::start(maps.routing.clone(), Netlink::open().map_err(refused)?),
+            path_sizes: PathSizes::start(maps.routing.clone()),
             route_mtus: tokio::task::JoinSet::new(),
             maps: Arc::new(maps),
             consumed: Arc::new(Consumed::new(samples)),

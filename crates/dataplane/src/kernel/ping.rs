@@ -29,8 +29,8 @@ pub(crate) struct PingResult {
     pub(crate) full: bool,
 }
 
-/// Pings all `peers`, which are of one family, with packets of about 84 bytes and of `mtu` bytes.
-pub(crate) fn ping(peers: &[IpAddr], mtu: u32) -> io::Result<BTreeMap<IpAddr, PingResult>> {
+/// Pings all `peers`, which are of one family, with packets of about 84 bytes and of the size that `mtu` gives for each.
+pub(crate) fn ping(peers: &[IpAddr], mtu: impl Fn(&IpAddr) -> u32) -> io::Result<BTreeMap<IpAddr, PingResult>> {
     let mut answers: BTreeMap<IpAddr, PingResult> = peers
         .iter()
         .map(|peer| (*peer, PingResult::default()))
@@ -39,8 +39,8 @@ pub(crate) fn ping(peers: &[IpAddr], mtu: u32) -> io::Result<BTreeMap<IpAddr, Pi
         return Ok(answers);
     };
     let probe = IcmpSocket::open(first.is_ipv4())?;
-    let full = (mtu as usize).saturating_sub(probe.ip_header() + HEADER);
     for (peer, number) in peers.iter().zip(0u16..) {
+        let full = (mtu(peer) as usize).saturating_sub(probe.ip_header() + HEADER);
         for (payload, sequence) in [(SMALL, number * 2), (full, number * 2 + 1)] {
             probe.send(*peer, sequence, &vec![0; payload]);
         }
@@ -114,11 +114,15 @@ impl IcmpSocket {
 
     /// A request that cannot be sent remains unanswered.
     pub(super) fn send(&self, peer: IpAddr, sequence: u16, payload: &[u8]) {
-        let target = SocketAddr::new(peer, 0);
-        let packet = self.request(sequence, payload);
-        if let Err(error) = sendto(&self.socket, &packet, SendFlags::empty(), &target) {
+        if let Err(error) = self.send_message(peer, &self.request(sequence, payload)) {
             tracing::debug!(%peer, payload = payload.len(), %error, "no echo request");
         }
+    }
+
+    pub(super) fn send_message(&self, peer: IpAddr, message: &[u8]) -> io::Result<()> {
+        let target = SocketAddr::new(peer, 0);
+        sendto(&self.socket, message, SendFlags::empty(), &target)?;
+        Ok(())
     }
 
     /// An echo request; for IPv6 the kernel adds the checksum.
@@ -228,7 +232,7 @@ mod tests {
     fn loopback_answers_pings_up_to_its_mtu() {
         for peer in ["127.0.0.1", "::1"] {
             let peer: IpAddr = peer.parse().unwrap();
-            let answers = ping(&[peer], 9000).unwrap();
+            let answers = ping(&[peer], |_| 9000).unwrap();
             assert_eq!(
                 answers[&peer],
                 PingResult {
@@ -237,6 +241,6 @@ mod tests {
                 }
             );
         }
-        assert!(ping(&[], 1500).unwrap().is_empty());
+        assert!(ping(&[], |_| 1500).unwrap().is_empty());
     }
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use abi::{Address, Vtep, vtep};
 
 use super::ipsec::Ipsec;
-use super::{Facts, underlay};
+use super::{Facts, fragmenter, underlay};
 use crate::desired::{Desired, Encapsulation};
 use crate::names::LinkName;
 use crate::tables::{LinkRef, Linked};
@@ -18,8 +18,6 @@ pub(crate) struct NextHop {
     pub(crate) link: LinkName,
     /// The neighbour: a router, or the other node.
     pub(crate) address: IpAddr,
-    /// The route's own MTU in bytes, in addition to the interface's.
-    pub(crate) mtu: Option<u32>,
     /// Whether the route encapsulates packets.
     pub(crate) is_encapsulating: bool,
     pub(crate) ipsec: Ipsec,
@@ -61,12 +59,6 @@ pub(crate) enum DeviceReason {
     Ipsec(IpAddr),
     #[error("the route to {0} encapsulates packets")]
     Encapsulating(IpAddr),
-    #[error("the route through {link} carries {mtu} bytes, the underlay {underlay}")]
-    Narrow {
-        link: LinkName,
-        mtu: u32,
-        underlay: u32,
-    },
 }
 
 /// Whether the programs of this node decapsulate packets themselves.
@@ -112,18 +104,6 @@ pub(crate) fn native_next_hop<'a>(
         return Err(DeviceReason::Encapsulating(node));
     }
     check_medium(desired, facts, &hop.link)?;
-    let underlay = underlay(desired, facts).map_err(|_| DeviceReason::NoUnderlay)?;
-    let limit = facts.uplinks.get(&hop.link).map_or(0, |uplink| uplink.mtu);
-    let mtu = hop.mtu.map_or(limit, |mtu| mtu.min(limit));
-    // Packets that exceed the route's MTU would be dropped silently; with the VXLAN device, the IP
-    // stack reports them.
-    if mtu < underlay.mtu.min(u32::from(u16::MAX)) {
-        return Err(DeviceReason::Narrow {
-            link: hop.link.clone(),
-            mtu,
-            underlay: underlay.mtu,
-        });
-    }
     Ok(hop)
 }
 
@@ -155,6 +135,7 @@ fn own(desired: &Desired, facts: &Facts) -> Linked<Vtep> {
         link: tunnel.map(|_| LinkRef::Named(facts.names.encrypted())),
         value: Vtep {
             address: desired.address.into(),
+            next_hop: fragmenter::block(desired, facts).map_or(Address::UNSPECIFIED, |it| IpAddr::V4(it).into()),
             flags: flags
                 .iter()
                 .filter_map(|(is_set, flag)| is_set.then_some(flag))
@@ -171,8 +152,11 @@ pub(super) fn lower(
     numbers: &BTreeMap<u32, Address>,
 ) -> BTreeMap<u32, Linked<Vtep>> {
     let value = |(number, address): (&u32, &Address)| {
+        let hop = facts.next_hops.get(&IpAddr::from(*address));
+        let is_plain = hop.is_some_and(|it| !it.ipsec.sending && !it.is_encapsulating);
         let device = Vtep {
             address: *address,
+            flags: if is_plain && !address.is_v4() { vtep::PLAIN_ROUTE } else { 0 },
             ..Vtep::default()
         };
         let native = Vtep {

@@ -8,6 +8,9 @@ use abi::{Address, EncryptedNetwork, NetId, encrypted};
 use super::{LEAST_MTU, Underlay};
 use crate::desired::{Desired, EncryptedTraffic};
 
+/// The outer headers inside the encrypted underlay, in bytes.
+const VXLAN_OVER_V6: u32 = 70;
+
 /// Largest packets of networks in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OverlayMtu {
@@ -24,13 +27,22 @@ impl OverlayMtu {
         encrypted: LEAST_MTU,
     };
 
-    /// The outer headers take Ethernet 14, VXLAN 8, UDP 8, and IPv4 20 or IPv6 40.
+    /// The largest inner packets in outer ones of `mtu` bytes to this address. The outer headers take Ethernet 14, VXLAN 8, UDP 8,
+    /// and IPv4 20 or IPv6 40. WireGuard adds 40 bytes besides the IP header, and pads packets to multiples of 16.
+    pub(crate) const fn within(mtu: u32, address: IpAddr) -> Self {
+        let header = if address.is_ipv4() { 20 } else { 40 };
+        Self {
+            plain: mtu.saturating_sub(header + 30),
+            encrypted: (mtu.saturating_sub(header + 40) / 16 * 16).saturating_sub(VXLAN_OVER_V6),
+        }
+    }
+
+    /// The MTUs of tasks. They never go below what IPv6 needs: the outer packets are then fragmented.
     pub(crate) fn of(desired: &Desired, underlay: &Underlay) -> Self {
-        let overhead = if underlay.address.is_ipv4() { 50 } else { 70 };
-        let mtu = underlay.mtu.min(u32::from(u16::MAX));
-        let encrypted = encrypted_mtu(mtu, underlay.address).saturating_sub(70);
+        let inner = Self::within(underlay.mtu.min(u32::from(u16::MAX)), underlay.address);
+        let encrypted = inner.encrypted.max(LEAST_MTU);
         let is_encrypted = |net: &NetId| desired.encryption.networks.contains_key(net);
-        let mut plain = mtu.saturating_sub(overhead);
+        let mut plain = inner.plain.max(LEAST_MTU);
         if desired.ingress.as_ref().is_some_and(is_encrypted) {
             plain = plain.min(encrypted);
         }
@@ -47,12 +59,9 @@ impl OverlayMtu {
     }
 }
 
-/// MTU of the encrypted underlay, given that of the interface with the node's address. WireGuard adds
-/// 40 bytes besides the IP header, and pads packets to multiples of 16. If that leaves tasks less than IPv6 needs, the
-/// node fragments WireGuard's largest packets.
+/// MTU of the encrypted underlay, given that of the interface with the node's address.
 pub(crate) fn encrypted_mtu(underlay: u32, address: IpAddr) -> u32 {
-    let header = if address.is_ipv4() { 20 } else { 40 };
-    (underlay.saturating_sub(header + 40) / 16 * 16).max(LEAST_MTU + 70)
+    OverlayMtu::within(underlay, address).encrypted.max(LEAST_MTU) + VXLAN_OVER_V6
 }
 
 pub(super) fn networks(desired: &Desired, mtu: OverlayMtu) -> BTreeMap<NetId, EncryptedNetwork> {

@@ -18,7 +18,7 @@ use crate::problem::{Problem, ProblemCode};
 use crate::tables::LinkRef;
 
 /// The node's own namespace, from a thread inside it.
-const NAMESPACE: &str = "/proc/thread-self/ns/net";
+pub(super) const NAMESPACE: &str = "/proc/thread-self/ns/net";
 
 /// This node's addresses in the ingress network.
 pub(super) fn addresses(desired: &Desired) -> Vec<IpAddr> {

@@ -8,7 +8,7 @@ use abi::{Mac, NetId, ROUTER_MAC};
 use ipnetwork::IpNetwork;
 
 use super::encryption::OverlayMtu;
-use super::{Facts, node};
+use super::{Facts, fragmenter, node};
 use crate::desired::{Attachment, Desired, Gateway};
 use crate::kernel_state::{End, KernelState, Namespace, Pair, Route, Rule};
 use crate::names::{LinkName, mac_of};
@@ -52,8 +52,9 @@ pub(super) fn lower(
                 .insert(namespace.clone(), ingress_namespace(gateway));
         }
     }
-    let own = node::pair(desired, facts, mtu.plain);
-    let pairs = desired.attachments.len() + desired.gateways.len() + usize::from(own.is_some());
+    let own = node::pair(desired, facts, mtu.plain).into_iter();
+    let own = Vec::from_iter(own.chain(fragmenter::pair(desired, facts)));
+    let pairs = desired.attachments.len() + desired.gateways.len() + own.len();
     kernel_state.pairs.extend(own);
     if problems.is_empty() && kernel_state.pairs.len() != pairs {
         problems.push(Problem::new(

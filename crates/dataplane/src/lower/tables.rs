@@ -12,7 +12,7 @@ use abi::{
 };
 
 use super::encryption::{self, OverlayMtu};
-use super::{Facts, Uplink, direct_return, node};
+use super::{Facts, Uplink, direct_return, fragmenter, node};
 use crate::backend_table::{self, BackendTable, Candidate};
 use crate::desired::{Desired, Frontend, Location, Published, Service};
 use crate::problem::{Problem, ProblemCode};
@@ -215,6 +215,7 @@ impl Lowering<'_> {
             ifaces.insert(LinkRef::Named(self.facts.names.gateway(namespace)), iface);
         }
         ifaces.extend(node::iface(self.desired, self.facts));
+        ifaces.extend(fragmenter::iface(self.desired, self.facts));
         let uplinks = self.facts.uplinks.iter();
         let uplinks = uplinks.map(|(name, it)| (LinkRef::Named(name.clone()), self.uplink(it)));
         ifaces.extend(uplinks.filter(|(_, it)| it.flags != 0));

@@ -164,6 +164,10 @@ impl Tables for Kernel<'_> {
         self.read(self.maps.tunnels.get(&number))
     }
 
+    fn path(&self, node: u32) -> Option<abi::Path> {
+        self.read(self.maps.routing.paths.get(&node))
+    }
+
     fn vtep(&self, number: u32) -> Option<Vtep> {
         let vtep = self.read(self.maps.vteps.get(&number))?;
         (!vtep.address.is_unspecified()).then_some(vtep)

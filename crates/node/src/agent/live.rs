@@ -366,6 +366,8 @@ pub struct Attached {
     pub maps: Vec<dataplane::MapUsage>,
     /// The results of probes for routing without encapsulation.
     pub paths: dataplane::Paths,
+    /// The largest outer packet to each other node in bytes, by underlay address.
+    pub path_mtus: BTreeMap<IpAddr, u32>,
 }
 
 /// A task's attachment as it is in the kernel.

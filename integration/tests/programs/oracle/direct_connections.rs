@@ -52,11 +52,14 @@ impl Oracle {
         iface: &Iface,
         flow: &abi::Flow,
     ) -> Verdict {
-        if flow.delivery.kind == flows::TUNNEL && !self.fits(packet, reading)? {
-            let answer = self.too_big_for(packet, reading, iface.net)?;
-            return Ok(Action::Sent(to_mac(answer, iface.mac)));
+        let mut sent = Sent::forward(packet, reading, flow);
+        if flow.delivery.kind == flows::TUNNEL {
+            if let Some(mtu) = self.reported_mtu(packet, reading) {
+                let answer = self.too_big_for(packet, reading, mtu, iface.net)?;
+                return Ok(Action::Sent(to_mac(answer, iface.mac)));
+            }
+            sent = self.clamp(sent, reading);
         }
-        let sent = Sent::forward(packet, reading, flow);
         self.hand_on(packet, sent, &flow.delivery, [0; 12])
     }
 }

@@ -114,7 +114,8 @@ impl Oracle {
         // The kernel only forwards frames to multicast addresses if they come from the device, and
         // does not encapsulate packets that it treats as encapsulated.
         let is_to_group = sent.frame[0] & 1 != 0;
-        if node.flags & vtep::NATIVE == 0 || !is_cut || is_to_group || packet.is_marked {
+        let is_for_device = is_to_group || packet.is_marked || self.needs_fragments(packet, sent);
+        if node.flags & vtep::NATIVE == 0 || !is_cut || is_for_device {
             return Ok(frame.to_vec());
         }
         let outer = read(&frame[14..]).context("no outer headers")?;

@@ -17,8 +17,12 @@ impl Oracle {
             Err(Unreadable::Broken(reason)) => return Err(reason),
             Err(_) => return Err(DropReason::UnknownEtherType),
         };
-        self.ready()?;
         let [net, node] = packet.origin;
+        // No network has this number, and these packets are no probes.
+        if net == 0 {
+            return Err(DropReason::UnknownVni);
+        }
+        self.ready()?;
         let net = NetId(net);
         if net == self.contents.settings.ingress_net {
             return self.arrive(packet, reading);

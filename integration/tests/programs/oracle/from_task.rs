@@ -117,9 +117,12 @@ impl Oracle {
             && let Some(flow) = self.reply_of(packet, net, &mut reading)
         {
             sent = Sent::reply(packet, &reading, &flow);
-        } else if target.vtep != 0 && !self.fits(packet, &reading)? {
-            let answer = self.too_big_for(packet, &reading, net)?;
-            return Ok(Action::Sent(to_mac(answer, iface.mac)));
+        } else if target.vtep != 0 {
+            if let Some(mtu) = self.reported_mtu(packet, &reading) {
+                let answer = self.too_big_for(packet, &reading, mtu, net)?;
+                return Ok(Action::Sent(to_mac(answer, iface.mac)));
+            }
+            sent = self.clamp(sent, &reading);
         }
         self.deliver(packet, sent, target)
     }

@@ -78,13 +78,13 @@ impl Oracle {
         self.keep_ports(net, &reading);
         let mesh = onwards(&flow);
         let sent = if flow.delivery.kind == flows::MESH {
-            if !self.fits(packet, &reading)? {
-                let is_node = self.contents.vtep_ids.contains_key(&reading.source)
-                    || self.node(0) == Some(reading.source);
+            let is_node = self.contents.vtep_ids.contains_key(&reading.source)
+                || self.node(0) == Some(reading.source);
+            if let Some(mtu) = self.reported_mtu(packet, &reading) {
                 if is_node && self.node(0) == Some(reading.destination) {
-                    return Err(DropReason::TooBig);
+                    return self.hand_on(packet, Sent::unchanged(packet), &flow.delivery, mesh);
                 }
-                let answer = self.too_big(packet, &reading, reading.destination)?;
+                let answer = answers::too_big(packet, &reading, reading.destination, mtu);
                 return Ok(Action::Sent(match task {
                     Some(iface) => to_mac(answer, iface.mac),
                     None => answer,
@@ -180,14 +180,11 @@ impl Oracle {
         };
         let mut sent = Sent::reply(packet, reading, &flow);
         if flow.delivery.kind == flows::MESH {
-            match self.fits(packet, reading) {
-                Err(reason) => return Some(Err(reason)),
-                Ok(true) => sent = self.clamp(sent, reading),
-                Ok(false) => {
-                    let answer = self.too_big_for(packet, reading, net);
-                    return Some(answer.map(|answer| Action::Sent(to_mac(answer, iface.mac))));
-                }
+            if let Some(mtu) = self.reported_mtu(packet, reading) {
+                let answer = self.too_big_for(packet, reading, mtu, net);
+                return Some(answer.map(|answer| Action::Sent(to_mac(answer, iface.mac))));
             }
+            sent = self.clamp(sent, reading);
         } else if flow.delivery.kind == flows::DIRECT {
             sent = self.clamp(sent, reading);
         }
@@ -316,10 +313,7 @@ impl Oracle {
     ) -> Verdict {
         let mut refusal = answers::refuse(packet, reading, reason)?;
         // A reset may be as long as the packet that it answers.
-        let limit = usize::from(self.contents.settings.overlay_mtu) + 14;
-        if refusal.frame.len() > limit {
-            return Err(DropReason::TooBig);
-        }
+        self.check_fragments(packet, &refusal, node)?;
         refusal.frame[..12].copy_from_slice(&mesh_addresses((backend, 0), BACK));
         refusal.carried = Some((self.contents.settings.ingress_net, node));
         Ok(Action::Sent(refusal))

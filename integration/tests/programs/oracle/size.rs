@@ -1,15 +1,47 @@
 //! MTU of the tunnel.
 
-use abi::{Address, DropReason};
+use abi::DropReason;
 use integration::testrun::Packet;
 
 use super::read::{Piece, Reading, TCP};
 use super::{Oracle, Sent, Sum, answers};
 
 impl Oracle {
-    /// Whether all segments or fragments of the packet fit.
-    pub(super) fn fits(&self, packet: &Packet, reading: &Reading) -> Result<bool, DropReason> {
-        self.ready()?;
+    /// The MTU that the sender is told; `None` if the packet fits, may be fragmented, or cannot be answered.
+    pub(super) fn reported_mtu(&self, packet: &Packet, reading: &Reading) -> Option<u16> {
+        let mut mtu = self.contents.settings.overlay_mtu;
+        let mut l4 = 34;
+        if reading.v6 {
+            mtu = mtu.max(1280);
+            l4 = if reading.piece == Piece::First { 62 } else { 54 };
+        }
+        let is_answerable = reading.has_ports() && reading.has_upper() && reading.l4 == l4;
+        let may_fragment = !reading.v6 && packet.frame[20] & 0x40 == 0;
+        (packet.frame.len() > 414 && Self::exceeds(packet, reading, mtu) && is_answerable && !may_fragment).then_some(mtu)
+    }
+
+    /// Whether the outer packet is left to the kernel to fragment.
+    pub(super) fn needs_fragments(&self, packet: &Packet, sent: &Sent) -> bool {
+        let mtu = self.contents.settings.overlay_mtu;
+        if sent.frame.len() <= 414 {
+            return false;
+        }
+        match Reading::of(&packet.frame) {
+            Ok(reading) if sent.frame.len() == packet.frame.len() => Self::exceeds(packet, &reading, mtu),
+            Ok(_) | Err(_) => sent.frame.len() > usize::from(mtu) + 14,
+        }
+    }
+
+    /// These tables have no fragmenter, which an underlay of IPv6 needs.
+    pub(super) fn check_fragments(&self, packet: &Packet, sent: &Sent, node: u32) -> Result<(), DropReason> {
+        if self.needs_fragments(packet, sent) && self.node(node).is_some_and(|it| !it.is_v4()) {
+            return Err(DropReason::TooBig);
+        }
+        Ok(())
+    }
+
+    /// Whether the packet, or one of its segments, is larger than `mtu`.
+    fn exceeds(packet: &Packet, reading: &Reading, mtu: u16) -> bool {
         let segment = usize::try_from(packet.gso_size).unwrap();
         let length = if segment == 0 || !reading.has_upper() {
             packet.frame.len() - 14
@@ -19,34 +51,15 @@ impl Oracle {
         } else {
             reading.l4 - 14 + 8 + segment
         };
-        Ok(length <= usize::from(self.contents.settings.overlay_mtu))
+        length > usize::from(mtu)
     }
 
-    /// The ICMP "too big" error with the MTU.
-    pub(super) fn too_big(
-        &self,
-        packet: &Packet,
-        reading: &Reading,
-        source: Address,
-    ) -> Result<Sent, DropReason> {
-        let v6 = if reading.piece == Piece::First {
-            62
-        } else {
-            54
-        };
-        let plain = reading.l4 == if reading.v6 { v6 } else { 34 };
-        if !reading.has_ports() || !reading.has_upper() || !plain {
-            return Err(DropReason::TooBig);
-        }
-        let mtu = self.contents.settings.overlay_mtu;
-        Ok(answers::too_big(packet, reading, source, mtu))
-    }
-
-    /// As [`Self::too_big`], from the network's gateway address.
+    /// The ICMP "too big" error with the MTU, from the network's gateway address.
     pub(super) fn too_big_for(
         &self,
         packet: &Packet,
         reading: &Reading,
+        mtu: u16,
         net: abi::NetId,
     ) -> Result<Sent, DropReason> {
         let network = self.contents.networks.get(&net);
@@ -56,7 +69,7 @@ impl Oracle {
         } else {
             network.gateway_v4
         };
-        self.too_big(packet, reading, source)
+        Ok(answers::too_big(packet, reading, source, mtu))
     }
 
     /// Clamps the MSS of a SYN to the tunnel MTU.

@@ -10,7 +10,7 @@ use super::sys;
 use super::table::{CpuTable, Plain, Table, TableError};
 
 /// The pinned maps, by their names in the object.
-pub(super) const PINNED: [&str; 45] = [
+pub(super) const PINNED: [&str; 46] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",
@@ -37,6 +37,7 @@ pub(super) const PINNED: [&str; 45] = [
     "NEIGHBOURS",
     "NETNS",
     "NETWORKS",
+    "PATHS",
     "PICKS",
     "PREFIXES",
     "PROBE",
@@ -115,6 +116,7 @@ pub(crate) struct RoutingMaps {
     pub(crate) neighbours: Table<u32, abi::Neighbour>,
     pub(crate) subnets: Table<abi::SubnetKey, abi::Subnet>,
     pub(crate) leases: Table<abi::LeaseKey, abi::Lease>,
+    pub(crate) paths: Table<u32, abi::Path>,
     /// By prefix length, interface index × 2 (+ 1 for IPv4) and destination.
     pub(crate) route_mtus: Table<[u32; 6], u32>,
 }
@@ -156,6 +158,7 @@ impl Maps {
                 neighbours: table(pins, "NEIGHBOURS")?,
                 subnets: table(pins, "SUBNETS")?,
                 leases: table(pins, "LEASES")?,
+                paths: table(pins, "PATHS")?,
                 route_mtus: table(pins, "ROUTE_MTUS")?,
             }),
             masquerade: table(pins, "MASQUERADE")?,

@@ -27,8 +27,6 @@ pub(crate) struct Hop {
     pub(crate) index: u32,
     /// The neighbour to send to.
     pub(crate) address: IpAddr,
-    /// The route's own MTU in bytes.
-    pub(crate) mtu: Option<u32>,
     /// Whether the route encapsulates packets, like those of MPLS and segment routing.
     pub(crate) is_encapsulating: bool,
 }
@@ -210,13 +208,12 @@ fn read_hop(message: &RouteMessage, destination: IpAddr) -> Option<Hop> {
     let mut hop = Hop {
         index: 0,
         address: destination,
-        mtu: None,
         is_encapsulating: false,
     };
     for attribute in &message.attributes {
         #[expect(
             clippy::wildcard_enum_match_arm,
-            reason = "dozens of attributes, five of use"
+            reason = "dozens of attributes, four of use"
         )]
         match attribute {
             RouteAttribute::Oif(oif) => hop.index = *oif,
@@ -226,7 +223,6 @@ fn read_hop(message: &RouteMessage, destination: IpAddr) -> Option<Hop> {
             RouteAttribute::Gateway(address) => hop.address = read_ip(address)?,
             RouteAttribute::Via(RouteVia::Inet(v4)) => hop.address = IpAddr::V4(*v4),
             RouteAttribute::Via(RouteVia::Inet6(v6)) => hop.address = IpAddr::V6(*v6),
-            RouteAttribute::Metrics(metrics) => hop.mtu = read_mtu(metrics),
             _ => {}
         }
     }

@@ -37,7 +37,6 @@ fn facts() -> Facts {
     let hop = NextHop {
         link: link("eth1"),
         address: ip("198.51.100.1"),
-        mtu: None,
         is_encapsulating: false,
         ipsec: Ipsec::default(),
     };
@@ -105,17 +104,6 @@ fn device_is_used_if_configured_or_native_is_unsupported() {
 fn device_is_used_without_a_suitable_route() {
     let auto = desired(Encapsulation::Auto);
     let mut facts = facts();
-    facts.uplinks.get_mut(&link("eth1")).unwrap().mtu = 1400;
-    assert!(matches!(
-        reason(&auto, &facts),
-        DeviceReason::Narrow { mtu: 1400, .. }
-    ));
-    facts.uplinks.get_mut(&link("eth1")).unwrap().mtu = 1500;
-    facts.next_hops.get_mut(&ip(OTHER)).unwrap().mtu = Some(1300);
-    assert!(matches!(
-        reason(&auto, &facts),
-        DeviceReason::Narrow { mtu: 1300, .. }
-    ));
     facts.uplinks.remove(&link("eth1"));
     assert_eq!(reason(&auto, &facts), DeviceReason::NoUplink(link("eth1")));
     facts.next_hops.clear();
