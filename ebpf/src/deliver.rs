@@ -103,6 +103,10 @@ fn send(
             rewrite::to_task(skb, mac)?;
             Ok(Verdict::peer(target))
         }
+        delivery::NODE => {
+            rewrite::to_task(skb, mac)?;
+            Ok(Verdict::device(target))
+        }
         delivery::TUNNEL => encapsulation::send(skb, settings()?, net, target),
         delivery::MESH => {
             let mesh = MeshHeader {

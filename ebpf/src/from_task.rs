@@ -75,7 +75,12 @@ fn from_network(skb: Skb, iface: &Iface, header: &mut Header) -> Result<Verdict,
     if policy::refuses(net, target.flags, header, server, port) {
         return answer::reject(skb, header, DropReason::Policy, reply_path(skb, iface));
     }
-    match EndpointKind::from_u8(target.kind) {
+    let kind = if iface.flags & iface::NODE != 0 && node::is_for_published_port(target, header) {
+        Some(EndpointKind::Vip)
+    } else {
+        EndpointKind::from_u8(target.kind)
+    };
+    match kind {
         Some(EndpointKind::Vip) => match vip::fast_path(skb, net, header) {
             FastPath::Hit(flow) => {
                 rewrite::destination_here(skb, header, &flow.peer, flow.peer_port)?;

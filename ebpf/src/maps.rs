@@ -114,11 +114,6 @@ pub(crate) static NETNS: HashMap<u64, Netns, 16_384, GROWS> = HashMap::new();
 #[btf_map]
 pub(crate) static CONNECTED: SkStorage<SocketTranslation> = SkStorage::new();
 
-/// Backends of translated datagram sockets, keyed by socket cookie: sock_diag(7) shows socket
-/// storage for TCP only.
-#[btf_map]
-pub(crate) static DATAGRAMS: HashMap<u64, u32, 65_536, GROWS> = HashMap::new();
-
 #[btf_map]
 pub(crate) static UNCONNECTED: SkStorage<SocketTranslations> = SkStorage::new();
 

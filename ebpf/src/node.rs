@@ -1,9 +1,9 @@
 //! The node's own attachment to the ingress network, through which its processes connect to
-//! backends of published ports, on any node, and ping other nodes. Packets are not translated, so
-//! there are no flows.
+//! backends of published ports, on any node, and ping other nodes. Only the packets of connected datagram
+//! sockets are translated here: they go to the network's gateway, which acts as their VIP.
 
 use abi::{
-    Address, DropReason, Endpoint, EndpointKind, Header, Iface, NetId, Verdict, iface, protocol,
+    Address, DropReason, Endpoint, EndpointKind, Header, Iface, NetId, PublishedKey, Service, Verdict, iface, protocol,
     tcp,
 };
 
@@ -11,10 +11,26 @@ use crate::{
     answer::{self, ReplyPath},
     deliver::{self, policy},
     encapsulation,
-    maps::IFACES,
-    rewrite,
+    maps::{CONNECTED, IFACES},
+    mesh, rewrite,
     skb::Skb,
+    vip,
 };
+
+/// Whether a packet of the node is one of a connected datagram socket, or an error about its answers.
+#[inline(always)]
+pub(crate) fn is_for_published_port(target: &Endpoint, header: &Header) -> bool {
+    target.kind == EndpointKind::Gateway as u8
+        && (header.protocol == protocol::UDP || header.is_error())
+}
+
+/// The service of the published port to which the packet's socket is connected.
+#[inline(never)]
+pub(crate) fn dialled_service(skb: Skb, header: &Header) -> Option<&'static Service> {
+    let dialled = &skb.socket_storage(&CONNECTED)?.frontend;
+    mesh::published_on(header, *dialled)
+        .or_else(|| mesh::published_on(header, PublishedKey::on_any(dialled, 0, 0).address))
+}
 
 /// Forwards a task's reply to a node; `server` is the task's address in the ingress network.
 #[inline(never)]
@@ -72,7 +88,7 @@ pub(crate) fn from_node(
     skb: Skb,
     net: NetId,
     vtep: u32,
-    header: &Header,
+    header: &mut Header,
 ) -> Result<Verdict, DropReason> {
     let sender = deliver::endpoint(net, &header.source).ok_or(DropReason::BadMesh)?;
     let target = deliver::endpoint(net, &header.destination).ok_or(DropReason::BadMesh)?;
@@ -90,6 +106,11 @@ pub(crate) fn from_node(
         // The node's firewall has no say in the traffic of tasks, so it must not hide the answer.
         if is_node(&sender) && header.is_echo_request() {
             return answer::echo(skb, header, ReplyPath::Overlay { net, vtep });
+        }
+        if header.protocol != protocol::TCP
+            && let Some(translation) = vip::reply(skb, net, header)
+        {
+            vip::apply_reply(skb, header, translation)?;
         }
         return to_stack(skb, &target);
     }

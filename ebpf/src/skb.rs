@@ -9,7 +9,9 @@ use abi::{Bytes, DropReason, Family, Head};
 use aya_ebpf::{
     EbpfContext,
     bindings::{__sk_buff, BPF_F_PSEUDO_HDR, bpf_adj_room_mode::BPF_ADJ_ROOM_MAC, bpf_sock},
+    btf_maps::SkStorage,
     helpers::generated::{
+        bpf_sk_fullsock, bpf_sk_storage_get,
         bpf_csum_update, bpf_l4_csum_replace, bpf_skb_adjust_room, bpf_skb_change_proto, bpf_skb_change_tail,
         bpf_skb_load_bytes, bpf_skb_pull_data, bpf_skb_store_bytes,
     },
@@ -81,6 +83,25 @@ impl Skb {
         let field = unsafe { &raw const (*self.raw()).__bindgen_anon_2 };
         // SAFETY: as above; the union has one member of use.
         unsafe { field.cast::<*mut bpf_sock>().read_volatile() }
+    }
+
+    /// The value that the packet's socket has in this map.
+    #[inline(always)]
+    pub(crate) fn socket_storage<T>(self, map: &SkStorage<T>) -> Option<&'static T> {
+        let socket = self.socket();
+        if socket.is_null() {
+            return None;
+        }
+        // SAFETY: the packet holds the socket during this run.
+        let socket = unsafe { bpf_sk_fullsock(socket) };
+        if socket.is_null() {
+            return None;
+        }
+        let map = core::ptr::from_ref(map).cast_mut().cast();
+        // SAFETY: as above; without the flag that creates, no value is read.
+        let value = unsafe { bpf_sk_storage_get(map, socket.cast(), core::ptr::null_mut(), 0) };
+        // SAFETY: the map has values of this type, which consist of integers.
+        unsafe { value.cast::<T>().as_ref() }
     }
 
     field!(

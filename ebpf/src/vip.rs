@@ -2,7 +2,7 @@
 
 use abi::{
     Address, Delivery, Direction, DropReason, Endpoint, Family, Header, Iface, MeshDirection,
-    NetId, Verdict, delivery, endpoint, protocol,
+    NetId, Verdict, delivery, endpoint, iface, protocol,
 };
 
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     flows::{FastPath, Opening, Translation},
     fragments, icmp,
     maps::NETWORKS,
-    recent, rewrite, size,
+    node, recent, rewrite, size,
     skb::Skb,
 };
 
@@ -152,14 +152,22 @@ pub(crate) fn hairpin_client(net: NetId, header: &Header) -> Result<Address, Dro
 
 #[inline(never)]
 fn open(skb: Skb, iface: &Iface, header: &Header) -> Result<(), DropReason> {
-    let service = balance::service(iface.net, header).ok_or(DropReason::NoPort)?;
+    let is_node = iface.flags & iface::NODE != 0;
+    let service = if is_node {
+        node::dialled_service(skb, header)
+    } else {
+        balance::service(iface.net, header)
+    };
+    let service = service.ok_or(DropReason::NoPort)?;
     balance::admit(service, header)?;
     let opening = Opening::slot()?;
     opening.net = iface.net;
-    opening.reply = Delivery {
-        kind: delivery::ENDPOINT,
-        ..Delivery::default()
-    };
+    opening.reply = Delivery::default();
+    if is_node {
+        opening.reply.target = skb.ifindex();
+        opening.reply.mac = iface.mac;
+        opening.reply.kind = delivery::NODE;
+    }
     opening.via = 0;
     opening.seen = 0;
     balance::choose_other(service, header, opening)?;

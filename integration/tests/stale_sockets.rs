@@ -28,8 +28,8 @@ fn vip(topology: &Topology, service: &str, family: Family, port: u16) -> Result<
     Ok(SocketAddr::new(vip, port))
 }
 
-/// A connected UDP socket and its task.
-fn datagrams(target: SocketAddr) -> Result<(UdpSocket, String)> {
+/// A connected UDP socket.
+fn connected(target: SocketAddr) -> Result<UdpSocket> {
     let any: IpAddr = match target.ip() {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -37,30 +37,22 @@ fn datagrams(target: SocketAddr) -> Result<(UdpSocket, String)> {
     let socket = UdpSocket::bind((any, 0))?;
     socket.set_read_timeout(Some(TIMEOUT))?;
     socket.connect(target)?;
-    socket.send(b"who")?;
-    let mut buffer = [0; 2048];
-    let count = socket.recv(&mut buffer)?;
-    let answer: Answer = std::str::from_utf8(&buffer[..count])?.parse()?;
-    Ok((socket, answer.task))
+    Ok(socket)
 }
 
-/// The task that answers a datagram.
+/// The task that answers a connected socket, whether or not the datagram names its destination.
 fn asked(socket: &UdpSocket, target: SocketAddr) -> Result<String> {
+    socket.send(b"who")?;
     socket.send_to(b"who", target)?;
-    let mut buffer = [0; 2048];
-    let (count, _) = socket.recv_from(&mut buffer)?;
-    let answer: Answer = std::str::from_utf8(&buffer[..count])?.parse()?;
-    Ok(answer.task)
-}
-
-fn next_audit(lab: &Lab) -> Result<()> {
-    let last =
-        |lab: &Lab| Ok::<_, anyhow::Error>(lab.ask("n1", "status")?["Audit"]["Last"].clone());
-    let before = last(lab)?;
-    lab.reload("n1")?;
-    wait::until(AUDIT, "another audit", || {
-        last(lab).is_ok_and(|last| last != before)
-    })
+    let mut tasks = Vec::new();
+    for _ in 0..2 {
+        let mut buffer = [0; 2048];
+        let (count, source) = socket.recv_from(&mut buffer)?;
+        ensure!(source == target && socket.peer_addr()? == target, "an answer from {source}");
+        tasks.push(std::str::from_utf8(&buffer[..count])?.parse::<Answer>()?.task);
+    }
+    ensure!(tasks[0] == tasks[1], "one socket has reached {tasks:?}");
+    Ok(tasks.remove(0))
 }
 
 fn without_backend(topology: &Topology, name: &str, task: &str) -> Topology {
@@ -81,32 +73,36 @@ fn without_task(topology: &Topology, task: &str) -> Topology {
 }
 
 #[test]
-fn removed_backend_closes_udp_sockets_but_not_tcp() -> Result<()> {
+fn a_connected_datagram_socket_outlives_its_backend() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
     let mut lab = demo::up(Spec::new(&Spec::unique_name("endudp"), 3))?;
     let topology = demo::topology(&lab);
-    for family in Family::BOTH {
-        let echo = vip(&topology, "echo", family, ECHO)?;
-        let web = vip(&topology, "web", family, 80)?;
-        let (socket, task) = ask(&lab, || datagrams(echo))?;
-        let mut kept = ask(&lab, || Ok(PersistentConnection::connect(web)?))?;
-        let server = ask(&lab, || Ok(kept.ask()?.task))?;
-        let fewer = without_backend(&without_backend(&topology, "echo", &task), "web", &server);
-        lab.apply_topology(&fewer)?;
-        ask(&lab, || {
-            let error = socket.recv(&mut [0; 64]).err().map(|error| error.kind());
-            ensure!(error == Some(ErrorKind::ConnectionAborted), "{error:?}");
-            socket.connect(echo)?;
-            let (_, other) = datagrams(echo)?;
-            ensure!(other != task, "{task} still takes datagrams");
-            let still = kept.ask()?.task;
-            ensure!(still == server, "{still} instead of {server}");
-            Ok(())
-        })?;
-        lab.apply_topology(&topology)?;
+    let echo = topology.service.iter().find(|it| it.name == "echo").context("a service")?;
+    let port = echo.publish.first().context("a published port")?.port;
+    let mut sockets = Vec::new();
+    for (family, loopback) in Family::BOTH.into_iter().zip(["127.0.0.1", "::1"]) {
+        let (inside, own) = (vip(&topology, "echo", family, ECHO)?, SocketAddr::new(loopback.parse()?, port));
+        sockets.push((ask(&lab, || connected(inside))?, inside));
+        sockets.push((netns::within(&lab.namespace("n1"), || connected(own))?, own));
     }
+    let web = vip(&topology, "web", Family::V4, 80)?;
+    let mut kept = ask(&lab, || Ok(PersistentConnection::connect(web)?))?;
+    let server = kept.ask()?.task;
+    // Each backend in turn is the only one, on this node and on the others.
+    for only in &echo.backends {
+        let mut fewer = without_backend(&topology, "web", &server);
+        for other in echo.backends.iter().filter(|it| it.endpoint != only.endpoint) {
+            fewer = without_backend(&fewer, "echo", &other.endpoint);
+        }
+        lab.apply_topology(&fewer)?;
+        for (socket, target) in &sockets {
+            let task = asked(socket, *target).with_context(|| format!("{target} to {}", only.endpoint))?;
+            ensure!(task == only.endpoint, "{task} answers at {target}");
+        }
+    }
+    ensure!(kept.ask()?.task == server, "the TCP connection has moved");
     lab.down()
 }
 
@@ -129,40 +125,6 @@ fn tcp_connections_to_a_removed_task_close_at_once() -> Result<()> {
             ensure!(other != server, "{server} still takes connections");
             Ok(())
         })?;
-        lab.apply_topology(&topology)?;
-    }
-    lab.down()
-}
-
-#[test]
-fn closed_udp_socket_can_be_reused() -> Result<()> {
-    if !can_make_labs() {
-        return Ok(());
-    }
-    let mut spec = Spec::new(&Spec::unique_name("endonce"), 3);
-    let often = vec!["--audit-interval=2".to_owned()];
-    spec.node_args.insert("n1".to_owned(), often);
-    let mut lab = demo::up(spec)?;
-    let topology = demo::topology(&lab);
-    for family in Family::BOTH {
-        let echo = vip(&topology, "echo", family, ECHO)?;
-        let (socket, task) = ask(&lab, || datagrams(echo))?;
-        let mut draining = topology.clone();
-        draining.drain(&task);
-        lab.apply_topology(&draining)?;
-        let error = socket.recv(&mut [0; 64]).err().map(|error| error.kind());
-        ensure!(error == Some(ErrorKind::ConnectionAborted), "{error:?}");
-        // A draining backend can still be reached by its own address, with the same socket.
-        let entry = lab.document().task(&task).context("a task")?;
-        let address = family.of(&entry.addresses).context("an address")?;
-        let own = SocketAddr::new(address, 8080);
-        for _ in 0..3 {
-            let who = ask(&lab, || asked(&socket, own))?;
-            ensure!(who == task, "{who} answered instead of {task}");
-            next_audit(&lab)?;
-        }
-        let error = socket.take_error()?;
-        ensure!(error.is_none(), "ended again: {error:?}");
         lab.apply_topology(&topology)?;
     }
     lab.down()

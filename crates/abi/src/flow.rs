@@ -45,7 +45,7 @@ pub enum Side {
 ///
 /// | entry | location | key: client, server | `peer` | `client` | `delivery` | `via` | state |
 /// |---|---|---|---|---|---|---|---|
-/// | reverse | ingress node | translated, backend | frontend | original | `ENDPOINT` to a task by its network, `TASK` by its gateway, `UPLINK` outside | 0 | owner |
+/// | reverse | ingress node | translated, backend | frontend | original | `ENDPOINT` to a task by its network, `TASK` by its gateway, `NODE` to a process of the node, `UPLINK` outside | 0 | owner |
 /// | forward | with every reverse entry that is not single | original, frontend | backend | translated | `TASK` or `TUNNEL` | 0 | none: invalid without its reverse entry |
 /// | forward, [`Seen::SINGLE`] | ingress node, for a backend on another node | original, frontend | frontend | original | `MESH` to the backend's node | uplink of the client, 0 for a task here | owner |
 /// | reverse, [`Seen::VIA_MESH`] | backend's node; `SINGLE` unless the client's port is translated | translated, backend | frontend | original | `MESH` to the ingress node, or `DIRECT` | ingress node | owner |
@@ -198,6 +198,8 @@ pub mod delivery {
     /// Direct server return: from the backend's node to the client by this node's routes, not
     /// through the ingress node.
     pub const DIRECT: u16 = 5;
+    /// To a process of this node, through the node's own attachment.
+    pub const NODE: u16 = 6;
 }
 
 /// Direction of a packet within its flow.

@@ -64,15 +64,15 @@ pub mod netns_network {
 pub struct SocketTranslation {
     /// The dialled address.
     pub frontend: Address,
-    /// The backend's address.
+    /// The backend's address; for a connected datagram socket of the node, the gateway of the ingress network.
     pub address: Address,
-    /// The backend's number; 0 for an unused entry.
+    /// The backend's number; 0 for an unused entry, and with that gateway.
     pub backend: u32,
     /// The network of the VIP, or the ingress network.
     pub net: NetId,
     /// The dialled port.
     pub frontend_port: u16,
-    /// The backend's port.
+    /// The port of `address`; 0 for an unused entry.
     pub port: u16,
     /// The service's number.
     pub service: u32,

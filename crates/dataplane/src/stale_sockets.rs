@@ -5,20 +5,17 @@ use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use abi::{EndpointKey, NetId, SocketTranslation, backend_state};
+use abi::{EndpointKey, NetId, SocketTranslation};
 
 use crate::apply::Outcome;
 use crate::handle::Dataplane;
-use crate::kernel::bpf::TableError;
 use crate::kernel::netns::Netns;
 use crate::kernel::sock_diag;
 use crate::plan::{Change, TableChange};
 
 impl Dataplane {
-    /// Closes TCP sockets connected to removed backends, and UDP sockets whose backend is removed
-    /// or draining, in the node's namespace and in `namespaces`. To be called after the changes
-    /// were applied. Kernel errors are logged: the TCP connections then time out, and datagrams are
-    /// rejected individually.
+    /// Closes TCP sockets connected to removed backends, in the node's namespace and in `namespaces`. To be called after the
+    /// changes were applied. Kernel errors are logged: the connections then time out.
     ///
     /// Each listing makes the kernel walk its whole connection table, some milliseconds per
     /// namespace. TCP sockets are therefore listed only if the load counters show any.
@@ -28,13 +25,8 @@ impl Dataplane {
         outcome: &Outcome,
         namespaces: &BTreeMap<PathBuf, u64>,
     ) {
-        let gone = if outcome.has_stale_sockets {
-            removed_endpoints(changes)
-        } else {
-            BTreeSet::new()
-        };
-        if let Err(error) = self.close_sockets_in(&gone, namespaces) {
-            tracing::warn!(%error, "cannot list sockets of removed backends");
+        if outcome.has_stale_sockets {
+            self.close_sockets_in(&removed_endpoints(changes), namespaces);
         }
     }
 
@@ -44,34 +36,16 @@ impl Dataplane {
             net,
             address: it.into(),
         }));
-        if let Some(applied) = self.applied.as_ref().filter(|_| !gone.is_empty())
-            && let Err(error) = self.close_sockets_in(&gone, &applied.facts.cookies)
-        {
-            tracing::warn!(%error, "cannot list sockets of lost backends");
+        if let Some(applied) = &self.applied {
+            self.close_sockets_in(&gone, &applied.facts.cookies);
         }
     }
 
-    fn close_sockets_in(
-        &self,
-        gone: &BTreeSet<EndpointKey>,
-        namespaces: &BTreeMap<PathBuf, u64>,
-    ) -> Result<(), TableError> {
-        let datagrams = self.take_stale_udp_sockets()?;
-        if datagrams.is_empty() && gone.is_empty() {
-            return Ok(());
+    fn close_sockets_in(&self, gone: &BTreeSet<EndpointKey>, namespaces: &BTreeMap<PathBuf, u64>) {
+        if gone.is_empty() {
+            return;
         }
-        let end = || {
-            let mut ended = 0;
-            if !datagrams.is_empty() {
-                ended += sock_diag::close_udp_sockets(&datagrams)?;
-            }
-            if !gone.is_empty() {
-                ended += sock_diag::close_tcp_sockets(&self.maps.connected, |translation| {
-                    is_stale(gone, translation)
-                })?;
-            }
-            Ok(ended)
-        };
+        let end = || sock_diag::close_tcp_sockets(&self.maps.connected, |it| is_stale(gone, it));
         log_closed(end(), "the node's namespace");
         for path in namespaces.keys() {
             // The sockets disappeared together with their namespace.
@@ -79,22 +53,6 @@ impl Dataplane {
                 log_closed(ended, &path.to_string_lossy());
             }
         }
-        Ok(())
-    }
-
-    /// UDP has no end of connection, so connected sockets are closed when their backend drains.
-    /// Each socket is returned once: it stays open, and the application may reuse it.
-    fn take_stale_udp_sockets(&self) -> Result<BTreeSet<u64>, TableError> {
-        let mut over = BTreeSet::new();
-        for (cookie, backend) in self.maps.datagrams.entries()? {
-            let backend = self.maps.backends.get(&backend)?;
-            if backend.is_none_or(|it| it.state == backend_state::DRAINING) {
-                over.insert(cookie);
-            }
-        }
-        let cookies: Vec<u64> = over.iter().copied().collect();
-        self.maps.datagrams.remove_all(&cookies)?;
-        Ok(over)
     }
 }
 

@@ -8,12 +8,12 @@
 
 use abi::{
     Address, DenialCount, DenialKey, Endpoint, EndpointKey, EndpointKind, Header, Identity, NetId,
-    PrefixKey, ReplyKey, RuleKey, SocketRole, endpoint, iface, protocol,
+    PrefixKey, ReplyKey, RuleKey, endpoint, iface, protocol,
 };
 use aya_ebpf::{
     bindings::{BPF_ANY, BPF_NOEXIST},
     btf_maps::{HashMap, LpmTrie, LruHashMap, PerCpuArray, lpm_trie::Key},
-    helpers::generated::{bpf_map_lookup_elem, bpf_sk_fullsock, bpf_sk_storage_get},
+    helpers::generated::bpf_map_lookup_elem,
     macros::btf_map,
 };
 
@@ -269,29 +269,10 @@ fn is_answer(skb: Skb, header: &Header) -> bool {
         return false;
     }
     let has_server_ports = has_server_ports(header.source_port, header.destination_port);
-    role(skb).map_or(has_server_ports, |it| {
+    skb.socket_storage(&ROLES).map_or(has_server_ports, |it| {
         let is_request = it.port == header.destination_port && it.backend == header.destination;
         (has_server_ports || it.is_server != 0) && !is_request
     })
-}
-
-/// The role of the packet's socket.
-#[inline(always)]
-fn role(skb: Skb) -> Option<&'static SocketRole> {
-    let socket = skb.socket();
-    if socket.is_null() {
-        return None;
-    }
-    // SAFETY: the packet holds the socket during this run.
-    let socket = unsafe { bpf_sk_fullsock(socket) };
-    if socket.is_null() {
-        return None;
-    }
-    let map = (&raw const ROLES).cast_mut().cast();
-    // SAFETY: as above; without the flag that creates, no value is read.
-    let role = unsafe { bpf_sk_storage_get(map, socket.cast(), core::ptr::null_mut(), 0) };
-    // SAFETY: the map has values of this type, which consist of integers.
-    unsafe { role.cast::<SocketRole>().as_ref() }
 }
 
 impl Admitted {

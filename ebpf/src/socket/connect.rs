@@ -1,12 +1,12 @@
 //! The connect(2) hook.
+//!
+//! A connected socket keeps its peer for good, and a datagram socket often outlives its backend. So it is connected to an
+//! address that stays, and its packets are translated.
 
-use abi::{DropReason, Header, Netns, SocketTranslation, protocol};
+use abi::{DropReason, Header, Netns, SocketTranslation, netns, protocol};
 
-use super::{ALLOW, Dial, frontend, resolver, translation};
-use crate::{
-    flows::Opening,
-    maps::{CONNECTED, DATAGRAMS},
-};
+use super::{ALLOW, Dial, frontend, frontend::Frontend, resolver, translation};
+use crate::{flows::Opening, maps::CONNECTED, vip};
 
 /// Handles one connect(2).
 #[inline(always)]
@@ -20,44 +20,46 @@ pub(crate) fn run(dial: Dial) -> i32 {
 #[inline(always)]
 fn connect(dial: Dial, netns: &'static Netns) -> Result<(), DropReason> {
     let mut header = dial.header();
-    let frontend = match frontend::find(dial, netns, &mut header) {
-        Ok(frontend) => frontend,
-        // getaddrinfo(3) and ping(8) connect datagram sockets to any port, to learn the source
-        // address. Datagrams to a missing port are rejected per packet.
-        Err(_) if header.protocol == protocol::UDP => None,
-        Err(reason) => return Err(reason),
+    let is_datagram = header.protocol == protocol::UDP;
+    let frontend = if is_datagram && netns.flags & netns::NODE == 0 {
+        None
+    } else {
+        frontend::find(dial, netns, &mut header)?
     };
     let Some(frontend) = frontend else {
         resolver::redirect(dial, netns);
         // A datagram socket may be reconnected.
         if let Some(old) = existing(dial) {
             translation::end(old);
-            note(dial, &header, 0);
         }
         return Ok(());
     };
+    if is_datagram {
+        return connect_to_gateway(dial, &frontend, &header);
+    }
     let mut opening = Opening::default();
     translation::choose(&frontend, &header, &mut opening)?;
     if let Some(new) = room(dial) {
         translation::begin(new, dial, &frontend, (&header, &opening));
-        note(dial, &header, opening.backend);
     }
     Ok(())
 }
 
-/// Records a translated datagram socket for user space, which closes it when its backend is
-/// removed. If the map is full, the socket is missed.
+/// Packets to the node's own addresses pass no program, so the gateway of the ingress network stands in for the dialled one.
 #[inline(always)]
-fn note(dial: Dial, header: &Header, backend: u32) {
-    if header.protocol != protocol::UDP {
-        return;
+fn connect_to_gateway(dial: Dial, frontend: &Frontend, header: &Header) -> Result<(), DropReason> {
+    let gateway = vip::hairpin_client(frontend.net, header)?;
+    if gateway.is_unspecified() {
+        return Err(DropReason::NoBackend);
     }
-    let cookie = dial.cookie();
-    let _ = if backend == 0 {
-        DATAGRAMS.remove(cookie)
-    } else {
-        DATAGRAMS.insert(cookie, backend, 0)
-    };
+    if let Some(new) = room(dial) {
+        translation::end(new);
+        (new.frontend, new.frontend_port) = (header.destination, header.destination_port);
+        (new.address, new.port) = (gateway, header.destination_port);
+        (new.net, new.service) = (frontend.net, frontend.service.id);
+        dial.set(&gateway, header.destination_port);
+    }
+    Ok(())
 }
 
 /// The socket's translation by an earlier connect(2).

@@ -2,8 +2,8 @@
 
 use abi::{Address, Family, Fragment, Header, protocol, tcp};
 use aya_ebpf::{
-    bindings::{bpf_sock, bpf_sock_addr},
-    helpers::generated::{bpf_get_netns_cookie, bpf_get_prandom_u32, bpf_get_socket_cookie},
+    bindings::{BPF_TCP_ESTABLISHED, bpf_sock, bpf_sock_addr},
+    helpers::generated::{bpf_get_netns_cookie, bpf_get_prandom_u32},
     programs::SockAddrContext,
 };
 
@@ -54,11 +54,10 @@ impl Dial {
         unsafe { bpf_get_netns_cookie(self.raw.cast()) }
     }
 
-    /// The socket's unique cookie.
     #[inline(always)]
-    pub(super) fn cookie(self) -> u64 {
-        // SAFETY: `raw` is the context that the kernel called the program with.
-        unsafe { bpf_get_socket_cookie(self.raw.cast()) }
+    pub(super) fn is_connected(self) -> bool {
+        // SAFETY: as in `is_from`.
+        load(unsafe { &raw mut (*self.socket()).state }) == BPF_TCP_ESTABLISHED
     }
 
     /// Whether the protocol is TCP or UDP.

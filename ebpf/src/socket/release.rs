@@ -3,12 +3,12 @@
 use abi::{SocketTranslation, SocketTranslations};
 use aya_ebpf::{
     bindings::bpf_sock,
-    helpers::generated::{bpf_get_socket_cookie, bpf_sk_storage_get},
+    helpers::generated::bpf_sk_storage_get,
     programs::SockContext,
 };
 
 use super::{ALLOW, translation};
-use crate::maps::{CONNECTED, DATAGRAMS, UNCONNECTED};
+use crate::maps::{CONNECTED, UNCONNECTED};
 
 /// Counts the end of the socket's translations, in any namespace.
 #[inline(always)]
@@ -17,9 +17,6 @@ pub(crate) fn run(context: &SockContext) -> i32 {
     // SAFETY: the map is one of values of this type.
     if let Some(translation) = unsafe { storage::<SocketTranslation>(connected, context.sock) } {
         translation::end(translation);
-        // SAFETY: the context is that of this run.
-        let cookie = unsafe { bpf_get_socket_cookie(context.sock.cast()) };
-        let _ = DATAGRAMS.remove(cookie);
     }
     let unconnected = (&raw const UNCONNECTED).cast_mut().cast();
     // SAFETY: as above.

@@ -2,7 +2,7 @@
 
 use abi::{DropReason, Header, Netns, SocketTranslation, SocketTranslations};
 
-use super::{ALLOW, Dial, frontend, frontend::Frontend, resolver, translation};
+use super::{ALLOW, Dial, connect, frontend, frontend::Frontend, resolver, translation};
 use crate::{
     flows::Opening,
     maps::{BACKENDS, UNCONNECTED},
@@ -26,6 +26,16 @@ fn send(dial: Dial, netns: &'static Netns) -> Result<(), DropReason> {
         resolver::redirect(dial, netns);
         return Ok(());
     };
+    // A connected socket receives only from the address to which it is connected.
+    if dial.is_connected() {
+        if let Some(own) = connect::existing(dial)
+            && own.port != 0
+            && is_for(own, &frontend, &header)
+        {
+            dial.set(&own.address, own.port);
+        }
+        return Ok(());
+    }
     let Some(translations) = room(dial) else {
         return Ok(());
     };

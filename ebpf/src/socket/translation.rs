@@ -55,12 +55,13 @@ pub(super) fn end(translation: &mut SocketTranslation) {
         loads::socket_closed(translation.backend);
         translation.backend = 0;
     }
+    translation.port = 0;
 }
 
 /// Whether the current address is the translation's backend.
 #[inline(always)]
 pub(super) fn is_to(translation: &SocketTranslation, dial: Dial) -> bool {
-    translation.backend != 0
+    translation.port != 0
         && translation.port == dial.port()
         && translation.address == dial.address()
 }

@@ -72,17 +72,6 @@ pub(crate) fn close_tcp_sockets(
     })
 }
 
-/// Closes the UDP sockets of the calling thread's namespace with these cookies; returns their
-/// number.
-///
-/// # Errors
-/// As [`close_tcp_sockets`].
-pub(crate) fn close_udp_sockets(cookies: &BTreeSet<u64>) -> io::Result<usize> {
-    close_matching(protocol::UDP, &[], |body| {
-        read_cookie(body).is_some_and(|cookie| cookies.contains(&cookie))
-    })
-}
-
 /// A TCP connection of a namespace.
 pub(crate) struct Established {
     pub(crate) local: Place,
@@ -369,12 +358,6 @@ fn read_is_accepted(body: &[u8]) -> Option<bool> {
     }
 }
 
-/// The cookie: the last two words of a socket's identity.
-fn read_cookie(body: &[u8]) -> Option<u64> {
-    let bytes = body.get(4 + ID - 8..4 + ID)?;
-    bytes.first_chunk().map(|it| u64::from_ne_bytes(*it))
-}
-
 /// The translated destination, from the attributes after a `struct inet_diag_msg`; `None` for a
 /// socket that was not translated.
 fn read_connected(body: &[u8]) -> Option<SocketTranslation> {
@@ -466,6 +449,5 @@ mod tests {
         assert_eq!(split(&message), Some((3, &[5; 4][..], &[][..])));
         assert_eq!(split(&message[..19]), None);
         assert_eq!(read_connected(&[0; 71]), None);
-        assert_eq!(read_cookie(&[0; 51]), None);
     }
 }

@@ -48,6 +48,9 @@ impl Oracle {
         };
         match target.kind {
             VIP => self.vip_gets(packet, reading, &iface, &target),
+            GATEWAY if iface.flags & abi::iface::NODE != 0 && (reading.protocol == super::read::UDP || reading.is_error()) => {
+                self.vip_gets(packet, reading, &iface, &target)
+            }
             GATEWAY => self.router_gets(packet, reading, &iface),
             TASK => self.other_gets(packet, reading, &iface, &target),
             NODE if iface.flags & abi::iface::NODE != 0

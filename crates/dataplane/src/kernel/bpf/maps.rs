@@ -10,7 +10,7 @@ use super::sys;
 use super::table::{CpuTable, Plain, Table, TableError};
 
 /// The pinned maps, by their names in the object.
-pub(super) const PINNED: [&str; 46] = [
+pub(super) const PINNED: [&str; 45] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",
@@ -18,7 +18,6 @@ pub(super) const PINNED: [&str; 46] = [
     "CHANGED",
     "CONNECTED",
     "CURSORS",
-    "DATAGRAMS",
     "DENIALS",
     "DROPS",
     "EMBRYOS",
@@ -66,8 +65,6 @@ pub(crate) struct Maps {
     pub(crate) ifaces: Table<u32, abi::Iface>,
     /// Translated destinations of connected sockets, in socket-local storage.
     pub(crate) connected: OwnedFd,
-    /// Socket cookies of connected UDP sockets to backends.
-    pub(crate) datagrams: Table<u64, u32>,
     /// Namespace cookie to namespace.
     pub(crate) netns: Table<u64, abi::Netns>,
     pub(crate) networks: Table<abi::NetId, abi::Network>,
@@ -127,7 +124,6 @@ impl Maps {
             settings: table(pins, "SETTINGS")?,
             ifaces: table(pins, "IFACES")?,
             connected: open(pins, "CONNECTED")?,
-            datagrams: table(pins, "DATAGRAMS")?,
             netns: table(pins, "NETNS")?,
             networks: table(pins, "NETWORKS")?,
             encrypted: table(pins, "ENCRYPTED")?,
