@@ -1,8 +1,9 @@
 //! Connection tracking in the packet path.
 //!
 //! Half-open flows are in `EMBRYOS`, a small LRU map, so that a SYN flood can only evict other
-//! half-open flows. The first reply promotes a flow to `FLOWS`, which never evicts. A closed flow
-//! is demoted to `EMBRYOS`, so closed flows never fill the map of established ones.
+//! half-open flows. The first reply promotes a TCP connection to `FLOWS`, which never evicts, and datagrams go there once
+//! they are a stream. A closed flow is demoted to `EMBRYOS`. So neither closed flows nor single exchanges fill the map of
+//! established ones.
 
 mod entry;
 mod fast_path;

@@ -32,6 +32,7 @@ mod node;
 mod recent;
 mod rewrite;
 mod route;
+mod shares;
 mod size;
 mod skb;
 mod socket;

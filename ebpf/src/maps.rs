@@ -1,7 +1,7 @@
 //! The eBPF maps, in BTF format. Running nodes pin them by name, so the names must not change.
 //!
-//! Maps written only by user space allocate entries on demand. The flow maps are preallocated, so
-//! an insertion in the packet path cannot fail for lack of memory. The sizes suit a small node;
+//! Hash maps allocate their entries on demand. The LRU maps are preallocated, so the first packet
+//! of a flow cannot fail for lack of memory. The sizes suit a small node;
 //! netd changes them when it loads the object.
 //!
 //! On Linux 6.1 a program may use 64 maps, and two nearly do: a new per-CPU value has to share a slot.
@@ -91,7 +91,7 @@ pub(crate) static BACKENDS: HashMap<u32, Backend, 1_048_576, GROWS> = HashMap::n
 pub(crate) static LOADS: HashMap<u32, Load, 1_048_576, GROWS> = HashMap::new();
 
 #[btf_map]
-pub(crate) static FLOWS: HashMap<FlowKey, Flow, 65_536> = HashMap::new();
+pub(crate) static FLOWS: HashMap<FlowKey, Flow, 65_536, GROWS> = HashMap::new();
 
 #[btf_map]
 pub(crate) static EMBRYOS: LruHashMap<FlowKey, Flow, 16_384> = LruHashMap::new();

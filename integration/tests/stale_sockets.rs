@@ -1,4 +1,4 @@
-//! Sockets connected to a removed backend: their processes are notified and reconnect.
+//! Sockets connected to a removed backend: those of TCP are closed, and those of UDP go on with another backend.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -10,14 +10,12 @@ use integration::lab::topology::Topology;
 use integration::lab::{Family, Lab, Spec};
 use integration::probe::PersistentConnection;
 use integration::serve::Answer;
-use integration::{can_make_labs, netns, wait};
+use integration::{can_make_labs, netns};
 
 /// The port of the service `echo`.
 const ECHO: u16 = 7;
 /// Time limit of a blocked read.
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// Time limit for an audit, which runs every other second.
-const AUDIT: Duration = Duration::from_secs(20);
 
 fn ask<T: Send>(lab: &Lab, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     netns::inside(&lab.namespace(PROBE), work)?
@@ -85,7 +83,7 @@ fn a_connected_datagram_socket_outlives_its_backend() -> Result<()> {
     for (family, loopback) in Family::BOTH.into_iter().zip(["127.0.0.1", "::1"]) {
         let (inside, own) = (vip(&topology, "echo", family, ECHO)?, SocketAddr::new(loopback.parse()?, port));
         sockets.push((ask(&lab, || connected(inside))?, inside));
-        sockets.push((netns::within(&lab.namespace("n1"), || connected(own))?, own));
+        sockets.push((netns::inside(&lab.namespace("n1"), || connected(own))??, own));
     }
     let web = vip(&topology, "web", Family::V4, 80)?;
     let mut kept = ask(&lab, || Ok(PersistentConnection::connect(web)?))?;

@@ -77,7 +77,7 @@ reasons! {
     Collision = 20, "collision";
     /// A later fragment whose first fragment was not seen.
     OrphanFragment = 21, "orphan-fragment";
-    /// The flow table is full.
+    /// A map of connections is full, or the task has had its share of it.
     TableFull = 22, "table-full";
     /// Larger than the path can carry, and it may not be fragmented; the sender was told.
     TooBig = 23, "too-big";

@@ -51,8 +51,8 @@ pub enum Side {
 /// | reverse, [`Seen::VIA_MESH`] | backend's node; `SINGLE` unless the client's port is translated | translated, backend | frontend | original | `MESH` to the ingress node, or `DIRECT` | ingress node | owner |
 /// | either, [`Seen::PLACEHOLDER`] | `embryos`, while the flow is in `flows` | – | – | – | – | – | none: reused when the flow closes |
 ///
-/// Entries are in `embryos` until the server replies, then in `flows` until both sides have closed,
-/// then in `embryos` again. They are removed if a packet finds them expired ([`Seen::timeout_ns`]), if
+/// Entries are in `embryos` until the server replies, or for datagrams until they are a [`Seen::STREAM`]; then in `flows` until both
+/// sides have closed, then in `embryos` again. They are removed if a packet finds them expired ([`Seen::timeout_ns`]), if
 /// a new connection needs their key, and by netd, if they are expired or their backend is removed.
 /// `embryos` evicts its oldest entries.
 #[repr(C)]
@@ -109,6 +109,18 @@ impl Flow {
     pub const fn is_confirmed(&self, tag: u64, now: u64) -> bool {
         // With another tag the difference is far too large.
         now.wrapping_sub(self.confirmed ^ tag) < Self::CONFIRMED_TICKS
+    }
+
+    /// The task or the port to whose share the flow belongs: the client of a VIP, or else the published port. Only for the entry
+    /// that owns the state.
+    #[inline(always)]
+    #[must_use]
+    pub const fn holder(&self) -> u32 {
+        if self.delivery.kind == delivery::ENDPOINT {
+            self.client.words[3]
+        } else {
+            self.peer_port as u32
+        }
     }
 
     /// Whether `confirmed` has this tag. True for entries without a tag.
@@ -252,6 +264,24 @@ impl Seen {
     pub const PLACEHOLDER: u32 = 1 << 7;
     /// The flow came through the mesh: its ingress node has chosen the backend and counts the flow.
     pub const VIA_MESH: u32 = 1 << 8;
+    /// A flow other than TCP gets one of these bits for each packet after the first, from the lowest on.
+    pub const DATAGRAMS: u32 = 0x7f << 9;
+    /// The last of them: the flow is a stream, and no single exchange such as a query and its answer.
+    pub const STREAM: u32 = 1 << 15;
+
+    /// The bits of [`Self::DATAGRAMS`] after one more packet.
+    #[inline(always)]
+    #[must_use]
+    pub const fn next_datagram(self) -> u32 {
+        (self.0 << 1 | 1 << Self::DATAGRAMS.trailing_zeros()) & Self::DATAGRAMS
+    }
+
+    /// Whether this is a flow of datagrams that counts as opened in `loads`, in either map: it is answered, or a stream.
+    #[inline(always)]
+    #[must_use]
+    pub const fn is_exchange(self) -> bool {
+        self.0 & Self::DATAGRAMS != 0 && self.0 & (Self::REPLIED | Self::STREAM) != 0
+    }
 
     /// Minimum age of an unanswered SYN, in nanoseconds, before its retransmission may go to
     /// another backend. TCP retransmits after a second (RFC 6298 §2.1); earlier copies are
@@ -517,6 +547,13 @@ mod tests {
             !is_unanswered_syn(waiting, tcp::SYN, 0),
             "clocks of CPUs differ"
         );
+    }
+
+    #[test]
+    fn the_eighth_datagram_makes_a_stream() {
+        let next = |seen: &Seen| Some(Seen(seen.0 | seen.next_datagram()));
+        let mut states = core::iter::successors(Some(Seen(Seen::VIA_MESH)), next);
+        assert_eq!(states.position(|it| it.0 & Seen::STREAM != 0), Some(7));
     }
 
     #[test]

@@ -32,6 +32,7 @@ mod rate;
 mod routed;
 mod segment;
 mod service;
+mod share;
 mod socket;
 mod traffic;
 mod verdict;
@@ -69,6 +70,7 @@ pub use segment::{SegmentSize, TcpOption, packet_length};
 pub use service::{
     AllowedKey, Backend, PublishedKey, Service, ServiceKey, backend_state, service_flag,
 };
+pub use share::SharedMap;
 pub use socket::{
     Netns, NetnsNetwork, SocketRole, SocketTranslation, SocketTranslations, netns, netns_network,
 };

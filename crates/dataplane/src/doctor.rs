@@ -179,14 +179,13 @@ impl CheckInput {
 }
 
 impl CheckInput {
-    /// Adds the usage of the maps, and the tasks of the present state: they come and go.
+    /// Adds the sizes of the paths, and the tasks of the present state: they come and go.
     pub(crate) fn completed(&self, bpffs: PathBuf, desired: Option<&Desired>, maps: &Maps, path_mtus: BTreeMap<IpAddr, u32>) -> Self {
         let targets = desired
             .zip(self.underlay.as_ref())
             .map(|(desired, underlay)| tunnel::targets(desired, OverlayMtu::of(desired, underlay), &path_mtus));
         Self {
             bpffs,
-            map_usage: tables::map_usage(maps).unwrap_or_default(),
             targets: targets.unwrap_or_default(),
             path_mtus,
             masquerade: self.masquerade.map(|(ports, _)| {

@@ -71,7 +71,7 @@ pub struct Settings {
     /// Directory for the record of changed sysctls; created if necessary.
     pub state_dir: PathBuf,
     /// Capacity of the flow map; each translated flow needs two entries. `None` for the default. An
-    /// existing map keeps its size.
+    /// existing map grows to it, and never shrinks.
     pub flow_capacity: Option<u32>,
     /// Whether to replace maps of an incompatible layout, which loses their flows. Otherwise
     /// [`Dataplane::open`] fails and the old data plane keeps running.
@@ -156,8 +156,11 @@ pub struct Dataplane {
     startup_finished: bool,
     /// It stays set: policies come and go with their VPN, and each switch of masquerading resets connections.
     has_seen_ipsec: bool,
-    /// The last removal of expired masqueraded connections.
-    expiry: Option<tokio::task::JoinHandle<()>>,
+    flow_capacity: u32,
+    /// The running removal of expired masqueraded connections, which returns the entries that are left.
+    expiry: tokio::task::JoinSet<Option<usize>>,
+    /// The entries that the last removal has left.
+    masqueraded: usize,
     /// Whether a growth of the maps has begun and not ended.
     is_growing: bool,
     /// Whether a backend table has ever found no room. Only the planner knows: that depends on the gaps in the array.
@@ -266,7 +269,8 @@ impl Dataplane {
         let mut drift = drift.unwrap_or_default();
         drift.retain(|change| !outcome.skipped.contains(change));
         repaired.extend(repair::repairs(&drift, &changes));
-        self.status.map_usage = MapUsage::of(&self.maps, &wanted.tables, &observed.table_locations);
+        let usage = MapUsage::of(&self.maps, &wanted.tables, &observed.table_locations);
+        self.status.note_usage(usage);
         self.warnings = Warnings {
             degraded: std::mem::take(&mut outcome.degraded),
             firewalls: open_firewalls(&facts.forwarded_gateways()),
@@ -314,17 +318,12 @@ impl Dataplane {
             firewalls,
             ports,
         } = &self.warnings;
-        let usage = self
-            .status
-            .map_usage
-            .iter()
-            .filter_map(MapUsage::warning)
-            .collect();
-        self.status.problems = [&outcome.problems, degraded, &usage, firewalls, ports]
+        self.status.problems = [&outcome.problems, degraded, firewalls, ports]
             .into_iter()
             .flatten()
             .cloned()
             .collect();
+        self.status.renew_capacity_warnings();
         self.status.rejected = rejected;
         if outcome.problems.is_empty() {
             return Ok(Report {
@@ -421,6 +420,8 @@ impl Dataplane {
                 .remove_stale_flows(bpf::now_ns())
                 .map_err(problem)?;
             tracing::debug!(swept, "removed flows without a backend");
+            self.make_room().map_err(problem)?;
+            self.count_connections().map_err(problem)?;
             self.startup_finished = true;
         }
         Ok(())

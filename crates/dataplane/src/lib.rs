@@ -10,6 +10,7 @@ mod apply;
 mod backend_table;
 mod change_error;
 mod cleanup;
+mod crowding;
 mod denials;
 mod desired;
 mod doctor;

@@ -63,6 +63,7 @@ impl Reader {
         let input = (self.status.check_input).completed(bpffs, desired, &self.maps, sizes);
         CheckInput {
             paths: self.paths.borrow().clone(),
+            map_usage: self.status.map_usage.clone(),
             ..input
         }
     }

@@ -22,7 +22,7 @@ use crate::tables::MapUsage;
 pub struct Status {
     /// Number of times that changes had to wait while the whole kernel state was read.
     pub full_passes: u64,
-    /// Usage of the maps that netd writes.
+    /// Usage of all maps that can fill up. Those that traffic fills are counted at each collection of garbage.
     pub map_usage: Vec<MapUsage>,
     /// `None` until the first state has been applied.
     pub underlay: Option<Underlay>,
@@ -70,6 +70,21 @@ pub struct NodeRoute {
 }
 
 impl Status {
+    /// Replaces the usage of these maps.
+    pub(crate) fn note_usage(&mut self, usage: Vec<MapUsage>) {
+        for new in usage {
+            match self.map_usage.iter_mut().find(|it| it.name == new.name) {
+                Some(old) => *old = new,
+                None => self.map_usage.push(new),
+            }
+        }
+    }
+
+    pub(crate) fn renew_capacity_warnings(&mut self) {
+        self.problems.retain(|it| it.code != ProblemCode::Capacity);
+        self.problems.extend(self.map_usage.iter().filter_map(MapUsage::warning));
+    }
+
     pub(crate) fn update(&mut self, desired: &Desired, facts: &Facts, maps: &Maps) {
         let underlay = lower::underlay(desired, facts).ok();
         let vteps = maps.vteps.entries().unwrap_or_default().into_iter();

@@ -1,7 +1,7 @@
 //! A flow table entry and its state transitions.
 
 use abi::{
-    Delivery, Direction, Flow, FlowKey, FlowState, Header, Seen, Side, delivery, protocol, tcp,
+    Delivery, Direction, Flow, FlowKey, FlowState, Header, Seen, SharedMap, Side, delivery, protocol, tcp,
 };
 use aya_ebpf::{bindings::BPF_NOEXIST, helpers::generated::bpf_jiffies64};
 
@@ -11,6 +11,7 @@ use crate::{
     drops::now_ns,
     loads,
     maps::{EMBRYOS, FLOWS, KeySlot},
+    shares,
     skb::Skb,
 };
 
@@ -71,8 +72,8 @@ impl Entry {
     /// The map value. Other CPUs may change its fields concurrently.
     #[inline(always)]
     pub(crate) fn flow(&self) -> &Flow {
-        // SAFETY: the pointer came from a map during this run. The map is preallocated, so its
-        // memory always holds values, and every bit pattern is valid.
+        // SAFETY: the pointer came from a map during this run. The kernel frees the memory of a
+        // removed entry only after all running programs have ended, and every bit pattern is valid.
         unsafe { &*self.flow }
     }
 
@@ -174,10 +175,21 @@ impl Entry {
         if is_one_way {
             bits |= Seen::of_one_way(header.protocol, header.flags);
         }
+        let counts_datagrams = self.half_open && header.protocol != protocol::TCP;
+        if counts_datagrams {
+            bits |= Seen(seen).next_datagram();
+        }
         if seen & bits != bits {
-            seen = set(self.flow, bits) | bits;
+            let before = set(self.flow, bits);
+            seen = before | bits;
+            let has_opened = Seen(seen).is_exchange() && !Seen(before).is_exchange();
+            if has_opened && seen & Seen::VIA_MESH == 0 {
+                loads::opened(flow.backend);
+            }
         }
         match (self.half_open, Seen(seen).state()) {
+            (true, _) if counts_datagrams && seen & Seen::STREAM == 0 => {}
+            (true, _) if counts_datagrams => self.promote(key),
             (true, FlowState::Established) => self.promote(key),
             // A flow that the client closes without a reply is not promoted.
             (true, FlowState::Closing) if seen & Seen::REPLIED != 0 && !is_one_way => {
@@ -196,12 +208,15 @@ impl Entry {
     #[inline(never)]
     fn promote(&self, key: &FlowKey) {
         let flow = self.flow();
-        if FLOWS.insert(key, flow, u64::from(BPF_NOEXIST)).is_err() {
-            // Full, or another CPU was faster. If the map is full the flow stays in `EMBRYOS`,
-            // until it is evicted.
+        if !shares::has_room(SharedMap::Flows, flow.holder())
+            || FLOWS.insert(key, flow, u64::from(BPF_NOEXIST)).is_err()
+        {
+            // There is no room, or another CPU was faster. Without room the flow stays in `EMBRYOS`, until a later packet or
+            // netd moves it.
             return;
         }
-        if flow.seen & Seen::VIA_MESH == 0 {
+        shares::count(SharedMap::Flows, flow.holder(), 1);
+        if flow.seen & Seen::VIA_MESH == 0 && !Seen(flow.seen).is_exchange() {
             loads::opened(flow.backend);
         }
         set(self.flow, PLACEHOLDER_FLAGS);
@@ -248,10 +263,13 @@ impl Entry {
         if seen & Seen::COUNTED != 0 || set(self.flow, Seen::COUNTED) & Seen::COUNTED != 0 {
             return;
         }
+        if !self.half_open {
+            shares::count(SharedMap::Flows, self.flow().holder(), -1);
+        }
         if seen & Seen::VIA_MESH != 0 {
             return;
         }
-        if self.half_open {
+        if self.half_open && !Seen(seen).is_exchange() {
             loads::failed(backend);
         } else {
             loads::closed(backend);

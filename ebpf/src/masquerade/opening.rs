@@ -1,6 +1,6 @@
 //! The first packet of a masqueraded connection: selects the node's address and port.
 
-use abi::{Address, DropReason, Header, NatEntry, NatKey, PublishedKey, Verdict, protocol};
+use abi::{Address, DropReason, Header, NatEntry, NatKey, PublishedKey, SharedMap, Verdict, protocol};
 use aya_ebpf::{
     bindings::{BPF_ANY, BPF_NOEXIST},
     helpers::generated::bpf_get_prandom_u32,
@@ -12,7 +12,7 @@ use crate::{
     drops::now_ns,
     global::global,
     maps::{ADDRESSES, PUBLISHED, slot},
-    route,
+    route, shares,
     skb::Skb,
 };
 
@@ -94,7 +94,7 @@ fn to_host_here(skb: Skb, header: &Header) -> Result<Verdict, DropReason> {
         Some(it) if it.task == skb.ifindex() && !is_syn(header) => {
             _ = track(skb, header, it, false)
         }
-        Some(_) | None if may_open(header) && route::is_forwarding(skb, header) => {
+        known if may_open(header) && route::is_forwarding(skb, header) && (known.is_some() || take_share(skb)) => {
             begin(skb, key, new);
             // The host's own replies need no entry.
             let _ = insert(key, new, BPF_ANY);
@@ -124,12 +124,23 @@ fn take_port_here(skb: Skb, may_reuse: bool) -> Result<bool, DropReason> {
     }
     match former {
         Some(former) => Ok(claim(former) == seen && insert(node, new, BPF_ANY).is_ok()),
+        None if !take_share(skb) => Err(DropReason::TableFull),
         None => match insert(node, new, BPF_NOEXIST) {
             // Another CPU was first.
             Err(_) if entry(node).is_some() => Ok(false),
             inserted => inserted.map(|()| true),
         },
     }
+}
+
+/// Counts a new connection of the packet's task; false if the task has had its share.
+#[inline(always)]
+fn take_share(skb: Skb) -> bool {
+    let has_room = shares::has_room(SharedMap::Masqueraded, skb.ifindex());
+    if has_room {
+        shares::count(SharedMap::Masqueraded, skb.ifindex(), 1);
+    }
+    has_room
 }
 
 /// Whether a socket or a published port of the node would get the replies. The range is reserved only against ports that

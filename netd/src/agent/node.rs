@@ -437,11 +437,18 @@ impl NodeAgent {
         let Some(dataplane) = &mut self.dataplane else {
             return;
         };
+        let usage = dataplane.last_status().map_usage.clone();
         if let Err(error) = dataplane.collect_garbage() {
             warn!(error = model::chain(&error), "flows are not cleaned up");
         }
+        let has_other_usage = dataplane.last_status().map_usage != usage;
         match dataplane.maintain().await {
-            Some(report) if report.repaired.is_empty() => return,
+            Some(report) if report.repaired.is_empty() => {
+                if has_other_usage {
+                    self.report_usage();
+                }
+                return;
+            }
             Some(report) => self.note(report),
             None => self.request_full_pass(Cause::Retry),
         }

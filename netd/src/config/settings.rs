@@ -47,8 +47,8 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("bpffs", Text, "DIR").default("/sys/fs/bpf")
         .help("Mount point of the BPF file system; mounted if necessary"),
     setting("flow_capacity", Number, "N")
-        .help("Capacity of the flow map, 1024 to 16777216 entries, two per translated flow; an existing map keeps its \
-               size [default: 65536]"),
+        .help("Capacity of the flow map, 1024 to 16777216 entries, two per translated flow; the map grows to it \
+               without losing connections, and shrinks only by `netd cleanup` [default: 262144]"),
     setting("replace_layout", Switch, "BOOL").default("false")
         .help("Replace a running data plane that has an incompatible eBPF map layout, and lose its connections"),
     setting("attach", Text, "tcx|tc")

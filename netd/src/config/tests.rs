@@ -323,7 +323,7 @@ fn the_settings_in_the_documentation_are_right() {
     let (_, rest) = page.split_once("```toml\n").unwrap();
     let (example, _) = rest.split_once("```").unwrap();
     let config = typed("").over(written(example)).config().unwrap();
-    assert_eq!(config.flow_capacity, Some(262_144));
+    assert_eq!(config.flow_capacity, Some(1_048_576));
 }
 
 #[test]

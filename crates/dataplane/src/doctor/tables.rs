@@ -3,31 +3,16 @@
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;
 
-use abi::Seen;
-
 use super::host::NEARLY_FULL;
 use super::{CheckInput, Finding};
-use crate::kernel::bpf::{LinkNames, Maps, TableError};
+use crate::kernel::bpf::{Maps, TableError};
 use crate::problem::{Problem, ProblemCode};
 use crate::tables::{FrontendKey, MapUsage, TableLocation, Tables};
 
 /// Effect of a full map, and the remedy.
-const WHEN_FULL: [(&str, &str, &str); 15] = [
-    (
-        "flows",
-        "established flows stay; new flows remain in the map of half-open flows, where newer ones may evict them",
-        "a larger --flow-capacity; an existing table keeps its size until `netd cleanup`",
-    ),
-    (
-        "embryos",
-        "the oldest half-open flow is evicted; established flows are not affected",
-        "",
-    ),
-    (
-        "masqueraded",
-        "tasks make no new connections to the outside",
-        "`masquerade = \"nftables\"`",
-    ),
+const WHEN_FULL: [(&str, &str, &str); 14] = [
+    ("flows", DISPLACED, "a larger `flow_capacity`, and a restart of netd"),
+    ("masqueraded", DISPLACED, "`masquerade = \"nftables\"`"),
     ("endpoints", REFUSED, SMALLER),
     ("services", REFUSED, SMALLER),
     ("published", REFUSED, SMALLER),
@@ -46,30 +31,11 @@ const WHEN_FULL: [(&str, &str, &str); 15] = [
     ("prefixes", DENIED, FEWER_RULES),
 ];
 
+const DISPLACED: &str = "the task or port with the most connections loses its idlest ones";
 const REFUSED: &str = "new objects that need it are left out, and all others go on";
 const DENIED: &str = "the network policy refuses connections that new rules or clients need";
 const FEWER_RULES: &str = "fewer rules in network policies";
 const SMALLER: &str = "a smaller topology";
-
-/// Counts the entries of every map that can fill up.
-pub(super) fn map_usage(maps: &Maps) -> Result<Vec<MapUsage>, TableError> {
-    let flows = maps.flows.count(|_, _| true)?;
-    let embryos = maps.embryos.count(|_, flow| Seen(flow.seen).is_flow())?;
-    let (tables, locations) = maps.observe(&LinkNames::new())?;
-    let mut usage = vec![
-        MapUsage::new("flows", flows, maps.flows.capacity()),
-        MapUsage::new("embryos", embryos, maps.embryos.capacity()),
-    ];
-    if tables.masquerade.first != 0 {
-        usage.push(MapUsage::new(
-            "masqueraded",
-            maps.masqueraded.count(|_, _| true)?,
-            maps.masqueraded.capacity(),
-        ));
-    }
-    usage.extend(MapUsage::of(maps, &tables, &locations));
-    Ok(usage)
-}
 
 impl MapUsage {
     fn new(name: &'static str, used: usize, capacity: u32) -> Self {
@@ -78,6 +44,19 @@ impl MapUsage {
             used: used as u64,
             capacity: capacity.into(),
         }
+    }
+
+    /// Usage of the maps that traffic fills and that do not evict by themselves.
+    pub(crate) fn of_connections(maps: &Maps, masqueraded: usize) -> Result<Vec<Self>, TableError> {
+        let flows = Self::new("flows", maps.flows.count(|_, _| true)?, maps.flows.capacity());
+        let masqueraded = Self::new("masqueraded", masqueraded, maps.masqueraded.capacity());
+        Ok([flows, masqueraded].into_iter().filter(|it| it.capacity > 1).collect())
+    }
+
+    /// The effect of a full map, and the remedy.
+    fn when_full(&self) -> (&'static str, &'static str) {
+        let row = WHEN_FULL.iter().find(|(name, ..)| *name == self.name);
+        row.map_or(("", ""), |(_, effect, remedy)| (effect, remedy))
     }
 
     /// Usage of the maps that netd writes, if they hold `tables`.
@@ -124,7 +103,7 @@ impl MapUsage {
         (self.used * 100 >= capacity * NEARLY_FULL).then(|| {
             let message =
                 format!("map {name} uses at least {NEARLY_FULL} % of its {capacity} entries");
-            Problem::new(ProblemCode::Capacity, message, SMALLER)
+            Problem::new(ProblemCode::Capacity, message, self.when_full().1)
         })
     }
 }
@@ -140,11 +119,9 @@ fn judge(fill: &MapUsage) -> Finding {
         used,
         capacity,
     } = *fill;
-    let applied = WHEN_FULL.iter().find(|(it, ..)| *it == name);
-    let (when_full, advice) = applied.map_or(("", ""), |(_, what, advice)| (*what, *advice));
+    let (when_full, advice) = fill.when_full();
     let message = format!("{used} of {capacity} entries; when it is full, {when_full}");
-    // Maps that evict their oldest entries are normally full.
-    if advice.is_empty() || used * 100 < capacity * NEARLY_FULL {
+    if used * 100 < capacity * NEARLY_FULL {
         Finding::ok("tables", name, message)
     } else if used < capacity {
         Finding::warn("tables", name, message, advice)
@@ -171,6 +148,5 @@ mod tests {
         assert_eq!(verdict("flows", 79), Verdict::Ok);
         assert_eq!(verdict("flows", 80), Verdict::Warn);
         assert_eq!(verdict("flows", 100), Verdict::Fail);
-        assert_eq!(verdict("embryos", 100), Verdict::Ok, "it evicts its oldest");
     }
 }

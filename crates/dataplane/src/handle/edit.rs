@@ -132,7 +132,11 @@ impl Dataplane {
     fn count_usage(&mut self, applied: &Applied, staged: &Staged) {
         let [old, new] = [&staged.observed.kernel_state, &staged.wanted]
             .map(|it| MapUsage::of(&self.maps, &it.tables, &BTreeMap::new()));
-        for ((usage, old), new) in self.status.map_usage.iter_mut().zip(old).zip(new) {
+        for (old, new) in old.into_iter().zip(new) {
+            let mut all = self.status.map_usage.iter_mut();
+            let Some(usage) = all.find(|it| it.name == new.name) else {
+                continue;
+            };
             usage.used = match usage.name {
                 "picks" => applied.locations.taken().map(|it| it.len() as u64).sum(),
                 _ => (usage.used + new.used).saturating_sub(old.used),

@@ -50,6 +50,7 @@ impl Dataplane {
                 + desired.node_addresses.len()
                 + gateways,
             masquerades: desired.masquerade.is_some(),
+            flows: self.flow_capacity,
             vips: desired.services.len(),
             ports: desired.published.len(),
             identities: desired.identities.len(),
@@ -68,7 +69,9 @@ impl Dataplane {
         }
         let is_half_done = std::mem::replace(&mut self.is_growing, true);
         let pins = self.programs.pins().clone();
-
+        if capacities.iter().any(|(name, _)| *name == bpf::FLOWS) {
+            self.maps.close_flows().map_err(problem)?;
+        }
         let options = LoadOptions {
             flow_capacity: None,
             replace_layout: false,
@@ -87,17 +90,22 @@ impl Dataplane {
                 tracing::warn!(error = model::chain(&error), "cannot grow the eBPF maps");
                 self.programs.discard_copies().map_err(problem)?;
                 (self.is_growing, self.growth_due) = (false, Instant::now() + RETRY);
-                return Ok(());
+                return self.make_room().map_err(problem);
             }
         };
         let copied = maps.loads().map_err(problem)?;
+        let flows = maps.flows.entries().map_err(problem)?;
         programs.adopt().map_err(problem)?;
         if maps.loads.capacity() != self.maps.loads.capacity() {
             maps.catch_up_loads(&copied, &self.maps).map_err(problem)?;
         }
+        if maps.flows.capacity() != self.maps.flows.capacity() {
+            let keys = flows.into_iter().map(|it| it.0).collect();
+            maps.catch_up_flows(keys, &self.maps).map_err(problem)?;
+        }
         (self.programs, self.maps, self.is_growing) = (programs, Arc::new(maps), false);
         *locked(&self.consumed.samples) = samples;
         tracing::info!(?capacities, "eBPF maps have grown");
-        Ok(())
+        self.make_room().map_err(problem)
     }
 }

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use abi::{Load, RemoteLoad};
 
 use super::{Dataplane, Report};
-use crate::kernel::bpf::now_ns;
+use crate::kernel::bpf::{TableError, now_ns};
 use crate::kernel::heap::trim_heap;
 use crate::lower::direct_return;
 use crate::read::{ReadError, failure};
+use crate::tables::MapUsage;
 
 /// Number of changes after which enough memory has been freed to return it.
 const TRIM_AFTER: usize = 1000;
@@ -83,7 +84,11 @@ impl Dataplane {
     pub fn collect_garbage(&mut self) -> Result<usize, ReadError> {
         self.consumed.take_samples();
         let removed = self.maps.collect_garbage(now_ns()).map_err(failure)?;
+        if !self.is_growing {
+            self.make_room().map_err(failure)?;
+        }
         self.expire_masqueraded();
+        self.count_connections().map_err(failure)?;
         let next = self.drift.next;
         let others = self
             .applied
@@ -99,21 +104,38 @@ impl Dataplane {
         Ok(removed)
     }
 
+    /// Puts the usage of the maps that traffic fills into the status.
+    pub(super) fn count_connections(&mut self) -> Result<(), TableError> {
+        let usage = MapUsage::of_connections(&self.maps, self.masqueraded)?;
+        self.status.note_usage(usage);
+        self.status.renew_capacity_warnings();
+        Ok(())
+    }
+
+    /// Also opens the flow map again after its growth.
+    pub(super) fn make_room(&self) -> Result<(), TableError> {
+        let displaced = self.maps.make_room(now_ns())?;
+        if displaced > 0 {
+            tracing::warn!(displaced, "the flow map is crowded, so idle flows have given way");
+        }
+        Ok(())
+    }
+
     /// On another thread: a full map takes seconds, for which no change may wait.
     fn expire_masqueraded(&mut self) {
-        if self.maps.masqueraded.capacity() == 1
-            || self.expiry.as_ref().is_some_and(|it| !it.is_finished())
-        {
+        if let Some(Ok(Some(left))) = self.expiry.try_join_next() {
+            self.masqueraded = left;
+        }
+        if self.maps.masqueraded.capacity() == 1 || !self.expiry.is_empty() {
             return;
         }
         let maps = self.maps.clone();
-        self.expiry = Some(tokio::task::spawn_blocking(move || {
-            if let Err(error) = maps.expire_masqueraded(now_ns()) {
-                tracing::warn!(
-                    error = model::chain(&error),
-                    "cannot remove expired masqueraded connections"
-                );
-            }
-        }));
+        self.expiry.spawn_blocking(move || {
+            let left = maps.expire_masqueraded(now_ns());
+            left.inspect_err(|error| {
+                tracing::warn!(error = model::chain(error), "cannot remove expired masqueraded connections");
+            })
+            .ok()
+        });
     }
 }

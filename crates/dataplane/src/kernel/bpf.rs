@@ -17,6 +17,7 @@ mod pins;
 mod program_cache;
 #[cfg(any(test, feature = "recycling"))]
 pub mod recycling;
+mod room;
 mod stale_flows;
 mod sys;
 mod table;
@@ -27,7 +28,7 @@ pub(crate) use cgroup::{CgroupError, top as cgroup_top};
 pub(crate) use contents::{ContentsError, LinkNames};
 pub(crate) use filesystem::{is_mounted, is_spare, mount_bpffs, unmount_bpffs};
 pub(crate) use flows::{clock_ns, clocks, now_ns, source_node};
-pub(crate) use growth::{Census, MOST_PICKS};
+pub(crate) use growth::{Census, DEFAULT_FLOWS, FLOWS, MOST_PICKS};
 pub(crate) use layout::others as other_layouts;
 pub(crate) use loads::LoadDrift;
 pub(crate) use maps::{Maps, RoutingMaps};

@@ -362,7 +362,7 @@ pub struct Attached {
     pub endpoints: BTreeMap<String, Interface>,
     /// Entries that the flow table has room for.
     pub flow_capacity: u64,
-    /// Usage of the other maps.
+    /// Usage of the maps.
     pub maps: Vec<dataplane::MapUsage>,
     /// The results of probes for routing without encapsulation.
     pub paths: dataplane::Paths,

@@ -212,16 +212,12 @@ impl Scrape {
             open,
         )?;
 
-        let flows = (
-            "flows",
-            (self.status.counts.flows, self.status.counts.flow_capacity),
-        );
         let maps = self
             .node
             .maps
             .iter()
             .map(|it| (&*it.name, (it.entries, it.capacity)));
-        let maps: Vec<_> = maps.chain([flows]).collect();
+        let maps: Vec<_> = maps.collect();
         out.families(
             &MAP,
             &Vec::from_iter(maps.iter().map(|(name, it)| ([("map", *name)], it))),

@@ -25,6 +25,14 @@ pub(crate) const ONE_WAY: u32 = 32;
 pub(crate) const ALONE: u32 = 64;
 pub(crate) const PLACE: u32 = 128;
 pub(crate) const ARRIVED: u32 = 256;
+/// One bit for each datagram after the first. The last one makes a stream.
+const DATAGRAMS: [u32; 7] = [1 << 9, 1 << 10, 1 << 11, 1 << 12, 1 << 13, 1 << 14, STREAM];
+const STREAM: u32 = 1 << 15;
+
+/// Whether a flow of datagrams counts as opened.
+fn is_exchange(flow: &Flow) -> bool {
+    flow.seen & DATAGRAMS[0] != 0 && flow.seen & (REPLIED | STREAM) != 0
+}
 
 pub(crate) const REVERSE: u8 = 0;
 pub(crate) const FORWARD: u8 = 1;
@@ -133,7 +141,16 @@ impl Flows {
         };
         count.packets += 1;
         count.bytes += length as u64;
+        let was_exchange = is_exchange(&entry.flow);
         entry.flow.seen |= bits(packet, is_reply);
+        let counts_datagrams = table == FlowTable::HalfOpen && packet.protocol != TCP;
+        if counts_datagrams {
+            let next = DATAGRAMS.into_iter().find(|it| entry.flow.seen & it == 0);
+            entry.flow.seen |= next.unwrap_or(0);
+        }
+        if is_exchange(&entry.flow) && !was_exchange {
+            self.count(&entry.flow, |load| &mut load.opened);
+        }
         let is_one_way = entry.flow.seen & ONE_WAY != 0;
         // An acknowledgement proves that there was an answer, even if it took another path.
         if is_one_way && packet.protocol == TCP && packet.kind & 0x12 == 0x10 {
@@ -145,6 +162,8 @@ impl Flows {
         let may_be_over = is_one_way && half_over(entry.flow.seen);
         match table {
             FlowTable::Established if is_over || may_be_over => self.retire(key),
+            FlowTable::HalfOpen if counts_datagrams && entry.flow.seen & STREAM == 0 => {}
+            FlowTable::HalfOpen if counts_datagrams => self.settle(key),
             FlowTable::HalfOpen if is_over => self.end(key),
             FlowTable::HalfOpen if may_be_over => {}
             FlowTable::HalfOpen if entry.flow.seen & REPLIED != 0 => self.settle(key),
@@ -162,7 +181,9 @@ impl Flows {
                 there.flow.seen |= PLACE | COUNTED;
             }
         }
-        self.count(&entry.flow, |load| &mut load.opened);
+        if !is_exchange(&entry.flow) {
+            self.count(&entry.flow, |load| &mut load.opened);
+        }
     }
 
     /// A finished flow moves back to the map of half-open flows.
@@ -185,8 +206,8 @@ impl Flows {
         entry.flow.seen |= COUNTED;
         self.table(table).insert(*key, entry);
         self.count(&entry.flow, |load| match table {
-            FlowTable::Established => &mut load.closed,
-            FlowTable::HalfOpen => &mut load.failed,
+            FlowTable::HalfOpen if !is_exchange(&entry.flow) => &mut load.failed,
+            FlowTable::Established | FlowTable::HalfOpen => &mut load.closed,
         });
     }
 

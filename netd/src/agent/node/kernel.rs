@@ -52,6 +52,17 @@ impl NodeAgent {
 
     /// Records the problems of the last attempt, and plans the next.
     pub(super) fn report(&mut self) {
+        self.note_problems();
+        self.plan_retry();
+    }
+
+    /// Publishes the usage of the maps that traffic fills, which changes without a pass.
+    pub(super) fn report_usage(&mut self) {
+        self.note_problems();
+        self.publish();
+    }
+
+    fn note_problems(&mut self) {
         let mut problems = match &self.reached {
             Ok(()) => Vec::new(),
             Err(error) => error.problems.clone(),
@@ -66,7 +77,6 @@ impl NodeAgent {
         problems.extend(self.lost_ports());
         self.explain_address(&mut problems);
         self.complain(problems);
-        self.plan_retry();
     }
 
     fn plan_retry(&mut self) {

@@ -193,8 +193,8 @@ impl Maps {
                 continue;
             }
             let load = ended.entry(flow.backend).or_default();
-            // Only established flows were counted as opened, and those are in `flows`.
-            if std::ptr::eq(table, &raw const self.flows) {
+            // Only those were counted as opened.
+            if std::ptr::eq(table, &raw const self.flows) || Seen(flow.seen).is_exchange() {
                 load.closed += 1;
             } else {
                 load.failed += 1;

@@ -1,10 +1,13 @@
 //! Maps that grow with the cluster.
 //!
 //! The kernel allocates a bucket or a slot for each possible entry at once: 73 MB for these maps at their limits. It cannot resize a
-//! map, so one grows by a larger copy, for which the programs are loaded again. Flows are in other maps, and stay.
+//! map, so one grows by a larger copy, for which the programs are loaded again.
 
+use std::collections::HashSet;
 use std::fs;
 use std::path::PathBuf;
+
+use abi::FlowKey;
 
 use super::mapping::Ranges;
 use super::maps::{Maps, PINNED};
@@ -14,7 +17,7 @@ use super::sys;
 use super::table::{Plain, Table, TableError};
 
 /// The maps, with their first and their largest capacities.
-pub(super) const GROWING: [(&str, u32, u32); 9] = [
+pub(super) const GROWING: [(&str, u32, u32); 10] = [
     ("ENDPOINTS", 1 << 15, 1 << 18),
     ("SERVICES", 1 << 15, 1 << 18),
     ("PUBLISHED", 1 << 15, 1 << 18),
@@ -25,7 +28,12 @@ pub(super) const GROWING: [(&str, u32, u32); 9] = [
     ("PICKS", MOST_PICKS / 2, MOST_PICKS),
     // In one step and before its first entry: a copy would miss new connections.
     ("MASQUERADED", 1, MOST_MASQUERADED),
+    // To the capacity in the settings, in one step.
+    (FLOWS, DEFAULT_FLOWS, u32::MAX),
 ];
+pub(crate) const FLOWS: &str = "FLOWS";
+/// Entries of that map without a setting. Only its buckets take memory at once.
+pub(crate) const DEFAULT_FLOWS: u32 = 1 << 18;
 pub(super) const MOST_MASQUERADED: u32 = 1 << 19;
 /// Largest array of backend tables: four times the budget of the hashing algorithms, for present, previous, new and
 /// quarantined tables.
@@ -41,6 +49,8 @@ pub(crate) struct Census {
     pub(crate) backends: usize,
     pub(crate) picks: usize,
     pub(crate) masquerades: bool,
+    /// The capacity that the flow map is to have.
+    pub(crate) flows: u32,
 }
 
 impl Maps {
@@ -55,6 +65,7 @@ impl Maps {
             backends,
             picks,
             masquerades,
+            flows,
         } = census;
         let usage = [
             (addresses, self.endpoints.capacity()),
@@ -79,11 +90,12 @@ impl Maps {
                 },
             )
         };
-        if short_of(2).next().is_none() {
+        let flows = (flows > self.flows.capacity()).then_some((FLOWS, flows));
+        if short_of(2).next().is_none() && flows.is_none() {
             return Vec::new();
         }
         // Each growth takes the verifier about a second, so it includes the maps that would be next.
-        short_of(4).collect()
+        short_of(4).chain(flows).collect()
     }
 
     /// Pins larger copies in the places of maps. The attached programs go on with the old ones, and so does this value.
@@ -118,7 +130,15 @@ impl Maps {
             to.write(0, &from_ranges.read(0..from.capacity())?)
         })?;
         fill(pins, &self.masqueraded)?;
+        fill(pins, &self.flows)?;
         fill(pins, &self.loads)
+    }
+
+    /// Removes the flows that have ended in an `old` map since they were `copied`.
+    pub(crate) fn catch_up_flows(&self, mut copied: Vec<FlowKey>, old: &Self) -> Result<(), TableError> {
+        let left = HashSet::<_>::from_iter(old.flows.entries()?.into_iter().map(|it| it.0));
+        copied.retain(|key| !left.contains(key));
+        self.flows.remove_all(&copied).map(drop)
     }
 }
 

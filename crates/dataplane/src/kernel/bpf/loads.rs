@@ -209,7 +209,12 @@ impl Maps {
         let mut present: BTreeMap<u32, FlowCounts> = BTreeMap::new();
         for (key, flow) in self.embryos.entries()? {
             if counts(&key, &flow) {
-                present.entry(flow.backend).or_default().inactive += 1;
+                let counts = present.entry(flow.backend).or_default();
+                if Seen(flow.seen).is_exchange() {
+                    counts.active += 1;
+                } else {
+                    counts.inactive += 1;
+                }
             }
         }
         for (key, flow) in self.flows.entries()? {

@@ -10,7 +10,7 @@ use super::sys;
 use super::table::{CpuTable, Plain, Table, TableError};
 
 /// The pinned maps, by their names in the object.
-pub(super) const PINNED: [&str; 45] = [
+pub(super) const PINNED: [&str; 46] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",
@@ -49,6 +49,7 @@ pub(super) const PINNED: [&str; 45] = [
     "SAMPLES",
     "SERVICES",
     "SETTINGS",
+    "SHARES",
     "SIGHTINGS",
     "SUBNETS",
     "TRAFFIC",
@@ -87,6 +88,7 @@ pub(crate) struct Maps {
     pub(crate) localities: Table<abi::AffinityKey, abi::Locality>,
     pub(crate) flows: Table<abi::FlowKey, abi::Flow>,
     pub(crate) embryos: Table<abi::FlowKey, abi::Flow>,
+    pub(super) shares: Table<u32, i32>,
     pub(crate) drops: CpuTable<DropCounter>,
     /// Counters of the drop reasons that do not fit into `drops`.
     pub(crate) later_drops: CpuTable<DropCounter>,
@@ -142,6 +144,7 @@ impl Maps {
             localities: table(pins, "LOCALITIES")?,
             flows: table(pins, "FLOWS")?,
             embryos: table(pins, "EMBRYOS")?,
+            shares: table(pins, "SHARES")?,
             drops: CpuTable::new("DROPS", open(pins, "DROPS")?)?,
             later_drops: CpuTable::new("LATER_DROPS", open(pins, "LATER_DROPS")?)?,
             allowed: table(pins, "ALLOWED")?,
