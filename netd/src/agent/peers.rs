@@ -29,7 +29,7 @@ use tracing::{debug, warn};
 
 use self::feed::{Feed, published};
 use self::memory::Memory;
-use self::pending_drain::PendingDrain;
+use self::pending_drain::PendingDrains;
 use self::start::GossipThread;
 use super::drains::Drains;
 use crate::topology_file::{FileLine, Loaded, Own};
@@ -50,6 +50,8 @@ pub(super) struct Peers {
     taken: gateway::Taken,
     /// The last valid file; until there is one, the records that this node published before the
     /// restart.
+    wanted: Own,
+    /// The same with the backends of `pending_drains`.
     own: Own,
     mistakes: Vec<Failure<FileLine>>,
     /// The managers' latest assignment, if any, and the other addresses that the host uses.
@@ -58,7 +60,7 @@ pub(super) struct Peers {
     drains: Drains,
     memory: Memory,
     loads: Loads,
-    pending_drain: Option<PendingDrain>,
+    pending_drains: PendingDrains,
     /// Whether the node is about to leave for good.
     departs: bool,
     /// Endpoints that the kernel does not have.
@@ -182,37 +184,26 @@ impl Peers {
 
     /// Gives this node's tasks other ways out if another node has turned out to have theirs.
     fn resolve_gateway_conflict(&mut self) {
-        if self.pending_drain.is_none()
-            && let Some(part) = self.assigned.clone()
+        if let Some(part) = self.assigned.clone()
             && self.gateway() != self.own.records.gateway()
         {
             self.assign(&part);
         }
     }
 
-    /// Puts another version of the file into the place of the last, after its backends have taken leave.
+    /// Puts another version of the file into the place of the last. The backends that it lacks begin to drain.
     fn replace(&mut self, next: Own) {
-        let (before, after) = (self.own.records.backends(), next.records.backends());
-        let leaving: BTreeSet<_> = before.difference(&after).cloned().collect();
-        if leaving.is_empty() {
-            self.pending_drain = None;
-            self.take(next);
-            return;
-        }
-        let (asking, known) = oneshot::channel();
-        self.asking.push(asking);
-        self.pending_drain = Some(PendingDrain {
-            next,
-            leaving,
-            known,
-        });
+        let asking = self.pending_drains.note(&self.wanted.records, &next.records);
+        self.asking.extend(asking);
+        self.wanted = next;
+        self.compose();
     }
 
-    fn take(&mut self, next: Own) {
-        if let Err(error) = self.drains.keep(|endpoint| next.has(endpoint)) {
+    fn compose(&mut self) {
+        self.own = self.pending_drains.add_to(&self.wanted);
+        if let Err(error) = self.drains.keep(|endpoint| self.own.has(endpoint)) {
             warn!(%error, "cannot remove deleted endpoints from the list of draining ones");
         }
-        self.own = next;
     }
 
     /// Waits until there is something to be done. May be dropped and called again.
@@ -225,12 +216,6 @@ impl Peers {
             .as_ref()
             .is_some_and(|it| it.owners == self.feed.owners)
         {
-            let pending_drain = async {
-                match &mut self.pending_drain {
-                    Some(pending_drain) => (&mut pending_drain.known).await,
-                    None => std::future::pending().await,
-                }
-            };
             let due = self
                 .memory
                 .due()
@@ -242,11 +227,8 @@ impl Peers {
                 () = time::sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
                     return Ok(());
                 }
-                known = pending_drain => {
-                    if let Some(pending_drain) = self.pending_drain.take() {
-                        pending_drain.report(known.ok());
-                        self.take(pending_drain.next);
-                    }
+                () = self.pending_drains.end_one() => {
+                    self.compose();
                     return Ok(());
                 }
                 Some(told) = self.telling.join_next() => {
@@ -372,12 +354,10 @@ impl Peers {
     /// Returns this node's records and the errors in its file.
     fn records(&self) -> (Records, Vec<Failure<FileLine>>) {
         let leaves = |service: &str, endpoint: &str| {
-            let pair = (service.to_owned(), endpoint.to_owned());
-            let pending_drain = self.pending_drain.as_ref();
             self.departs
                 || self.drains.names().contains(endpoint)
                 || self.unattached.contains(endpoint)
-                || pending_drain.is_some_and(|pending_drain| pending_drain.leaving.contains(&pair))
+                || self.pending_drains.has(service, endpoint)
         };
         self.own.present(leaves)
     }
@@ -417,7 +397,7 @@ impl Peers {
         }
     }
 
-    /// Handles a merge that could not be applied: notifies waiting callers, and takes a pending file at once because it
+    /// Handles a merge that could not be applied: notifies waiting callers, and ends the new drains at once because that
     /// may fix the error.
     pub(super) fn failed(&mut self) {
         self.asking.clear();

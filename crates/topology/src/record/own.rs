@@ -9,7 +9,7 @@ use gossip::Body;
 use ipnetwork::IpNetwork;
 use model::{BackendState, Failure, Line};
 
-use crate::raw::{self, Field};
+use crate::raw::{self, Field, Located};
 use crate::{NAMESPACES, NodeSteering, Place, ProblemKind, Topology, complete, validate};
 
 /// A node's records, in a form that can still leave out endpoints and drain backends.
@@ -105,6 +105,37 @@ impl OwnRecords {
             .collect()
     }
 
+    /// These records and some `backends` of `former` ones, each with what it needs: its service, its task and their networks. `None`
+    /// if they conflict with these records.
+    #[must_use]
+    pub fn with_backends(&self, former: &Self, backends: &BTreeSet<(String, String)>) -> Option<Self> {
+        let (mut next, mut has_new_objects) = (self.clone(), false);
+        let (file, former) = (&mut next.file, &former.file);
+        for service in &former.services {
+            let name = text(&service.value.name);
+            let mut kept = service.clone();
+            kept.value.backends.retain(|it| {
+                backends.contains(&(name.to_owned(), text(&it.value.endpoint).to_owned()))
+            });
+            for backend in &kept.value.backends {
+                has_new_objects |= add_task(file, former, text(&backend.value.endpoint));
+            }
+            match file.services.iter_mut().find(|it| text(&it.value.name) == name) {
+                _ if kept.value.backends.is_empty() => {}
+                Some(present) => {
+                    has_new_objects |= text(&present.value.network) != text(&kept.value.network);
+                    present.value.backends.append(&mut kept.value.backends);
+                }
+                None => {
+                    add_network(file, former, text(&kept.value.network));
+                    file.services.push(kept);
+                    has_new_objects = true;
+                }
+            }
+        }
+        (!has_new_objects || next.alone().is_ok()).then_some(next)
+    }
+
     /// The records with the `present` endpoints only. `drains` decides whether an endpoint of a service is draining.
     pub fn encode(
         &self,
@@ -127,6 +158,31 @@ impl OwnRecords {
         let mut records = super::cut(file);
         records.extend(self.steering.encode());
         records
+    }
+}
+
+/// Copies an endpoint that `file` lacks, with the others of its task if that has gone. Returns whether it was lacking.
+fn add_task(file: &mut raw::Topology, former: &raw::Topology, endpoint: &str) -> bool {
+    let is_it = |it: &&Located<raw::Endpoint>| text(&it.value.name) == endpoint;
+    let Some(lacking) = former.endpoints.iter().find(is_it) else {
+        return false;
+    };
+    if file.endpoints.iter().any(|it| is_it(&it)) {
+        return false;
+    }
+    let is_sibling = |it: &Located<raw::Endpoint>| text(&it.value.namespace) == text(&lacking.value.namespace);
+    let has_gone = !file.endpoints.iter().any(is_sibling);
+    for it in former.endpoints.iter().filter(|it| is_it(it) || has_gone && is_sibling(it)) {
+        add_network(file, former, text(&it.value.network));
+        file.endpoints.push(it.clone());
+    }
+    true
+}
+
+fn add_network(file: &mut raw::Topology, former: &raw::Topology, name: &str) {
+    let is_it = |it: &&Located<raw::Network>| text(&it.value.name) == name;
+    if !file.networks.iter().any(|it| is_it(&it)) {
+        file.networks.extend(former.networks.iter().find(is_it).cloned());
     }
 }
 

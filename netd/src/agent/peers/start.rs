@@ -103,6 +103,7 @@ impl Peers {
         Ok(Self {
             snapshots: cluster.snapshots(),
             cluster,
+            wanted: own.clone(),
             own,
             place,
             feed: Feed::new(config.node.clone(), std::mem::take(&mut memory.tombstones)),
@@ -114,7 +115,7 @@ impl Peers {
             drains,
             memory,
             loads: Loads::new(config.node.clone()),
-            pending_drain: None,
+            pending_drains: super::PendingDrains::default(),
             departs: false,
             unattached: BTreeSet::new(),
             asking: Vec::new(),
