@@ -11,7 +11,7 @@ use abi::{
     backend_state, delivery, pick_index, protocol, tcp,
 };
 
-pub(crate) use self::allowed::{check as check_client, check_listed};
+pub(crate) use self::allowed::{check as check_client, check_listed, spend};
 pub(crate) use self::pick::Request;
 use crate::{
     flows::Opening,

@@ -47,7 +47,7 @@ pub(crate) fn send(
 ) -> Result<Verdict, DropReason> {
     link::clear_tag(skb);
     if !size::is_small(skb) && needs_fragments(skb, net, number) {
-        return send_in_fragments(skb, net, number);
+        return send_by_device(skb, net, number);
     }
     let (remote, local) = ends(skb, net, number)?;
     if routed::is_enabled()
@@ -84,9 +84,9 @@ fn ends(
 global! {
     fn needs_fragments(skb: Skb, net: NetId, number: u32) -> bool = needs_fragments_here as needs_fragments;
 
-    /// Leaves the packet to the VXLAN device and the IP stack, which fragments it.
-    fn send_in_fragments(skb: Skb, net: NetId, number: u32) -> Result<Verdict, DropReason>
-        = send_in_fragments_here as send_in_fragments;
+    /// Leaves the packet unchanged to the VXLAN device and the IP stack, which fragments it if necessary.
+    pub(crate) fn send_by_device(skb: Skb, net: NetId, number: u32) -> Result<Verdict, DropReason>
+        = send_by_device_here as send_by_device;
 }
 
 #[inline(always)]
@@ -97,9 +97,9 @@ fn needs_fragments_here(skb: Skb, net: NetId, number: u32) -> bool {
 }
 
 #[inline(always)]
-fn send_in_fragments_here(skb: Skb, net: NetId, number: u32) -> Result<Verdict, DropReason> {
+fn send_by_device_here(skb: Skb, net: NetId, number: u32) -> Result<Verdict, DropReason> {
     let (remote, local) = ends(skb, net, number)?;
-    if remote.address.is_v4() {
+    if remote.address.is_v4() || !needs_fragments(skb, net, number) {
         return device::send(skb, net, &remote.address, local, true);
     }
     fragmenter::send(skb, net, number)

@@ -12,7 +12,7 @@ use crate::{
     flows::FastPath,
     link,
     maps::{NETWORKS, VTEP_IDS},
-    mesh, recent, rewrite,
+    mesh, multicast, recent, rewrite,
     skb::Skb,
     vip,
 };
@@ -58,7 +58,11 @@ pub(crate) fn receive(
     if origin.net == settings.ingress_net {
         return mesh::from_node(skb, settings, origin, header);
     }
-    in_network(skb, origin, header)
+    // A call of its own, so that the stack frames do not add up.
+    match in_network(skb, origin, header) {
+        Err(DropReason::NoEndpoint) => multicast::receive(skb, header, origin.net),
+        verdict => verdict,
+    }
 }
 
 /// Handles a packet of an overlay network other than the ingress network.

@@ -14,7 +14,7 @@ use crate::{
     flows::FastPath,
     masquerade, mesh,
     mesh::Client,
-    node, recent, rewrite, size,
+    multicast, node, recent, rewrite, size,
     skb::Skb,
     vip,
 };
@@ -42,7 +42,10 @@ pub(crate) fn run(skb: Skb, header: &mut Header, parsed: Parsed) -> Result<Verdi
         if iface.flags & iface::FRAGMENTER != 0 {
             return fragmenter::convert(skb, header);
         }
-        return Err(DropReason::Multicast);
+        return match multicast::send(skb, header, iface) {
+            Ok(Verdict::UNDECIDED) => Err(DropReason::Multicast),
+            verdict => verdict,
+        };
     }
     // Also matches an interface without an address of this family, which is all zero.
     if header.source.is_unspecified() {
@@ -66,8 +69,13 @@ fn from_network(skb: Skb, iface: &Iface, header: &mut Header) -> Result<Verdict,
         return Err(DropReason::CrossNetwork);
     }
     let net = iface.net;
-    // Rejected rather than dropped, so that connections to a removed task end at once.
     let Some(target) = recent::endpoint(net, &header.destination) else {
+        // Only its Ethernet address tells the broadcast of a subnet.
+        let verdict = multicast::send(skb, header, iface)?;
+        if verdict != Verdict::UNDECIDED {
+            return Ok(verdict);
+        }
+        // Rejected rather than dropped, so that connections to a removed task end at once.
         return answer::reject(skb, header, DropReason::NoEndpoint, reply_path(skb, iface));
     };
     policy::expect_replies(skb, net, iface.flags, header, target);

@@ -28,6 +28,7 @@ mod loads;
 mod maps;
 mod masquerade;
 mod mesh;
+mod multicast;
 mod node;
 mod recent;
 mod rewrite;

@@ -11,7 +11,7 @@ use aya_ebpf::{
     bindings::{__sk_buff, BPF_F_PSEUDO_HDR, bpf_adj_room_mode::BPF_ADJ_ROOM_MAC, bpf_sock},
     btf_maps::SkStorage,
     helpers::generated::{
-        bpf_sk_fullsock, bpf_sk_storage_get,
+        bpf_clone_redirect, bpf_sk_fullsock, bpf_sk_storage_get,
         bpf_csum_update, bpf_l4_csum_replace, bpf_skb_adjust_room, bpf_skb_change_proto, bpf_skb_change_tail,
         bpf_skb_load_bytes, bpf_skb_pull_data, bpf_skb_store_bytes,
     },
@@ -301,6 +301,13 @@ impl Skb {
         } else {
             Err(DropReason::Rewrite)
         }
+    }
+
+    /// Sends a copy of the packet out of an interface. The interface counts a copy that it cannot take.
+    #[inline(always)]
+    pub(crate) fn send_copy(self, ifindex: u32) {
+        // SAFETY: the helper checks its arguments; nothing points into the packet.
+        unsafe { bpf_clone_redirect(self.raw, ifindex, 0) };
     }
 
     /// Makes an IPv4 packet one of IPv6, with 20 more bytes after the Ethernet header; false if the kernel refuses.

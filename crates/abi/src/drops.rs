@@ -43,9 +43,9 @@ reasons! {
     UnknownEtherType = 3, "unknown-ether-type";
     /// The interface is not in the tables: its task has just been removed.
     UnknownInterface = 4, "unknown-interface";
-    /// Multicast and broadcast are not carried.
+    /// Multicast and broadcast stay within a network: they pass neither the gateway nor a published port.
     Multicast = 5, "multicast";
-    /// Router solicitations, multicast listener reports and other chatter of a task's IPv6 stack.
+    /// Router solicitations, reports of multicast groups and other chatter of a task's IP stack.
     NeighbourNoise = 6, "neighbour-noise";
     /// The task used a source address that is not its own.
     SpoofedSource = 7, "spoofed-source";
@@ -123,6 +123,8 @@ reasons! {
     PortsExhausted = 43, "ports-exhausted";
     /// `masquerade = "ebpf"` translates only TCP, UDP, ping and their errors; other protocols need "nftables".
     NotMasqueraded = 44, "not-masqueraded";
+    /// The task has sent more multicast or broadcast than its limit allows.
+    MulticastRate = 45, "multicast-rate";
 }
 
 impl DropReason {

@@ -4,7 +4,7 @@
 use crate::{
     Address, Affinity, AffinityKey, AllowedKey, Backend, Correction, DenialCount, DenialKey,
     DropCounter, DropSample, EncryptedNetwork, Endpoint, EndpointKey, Flow, FlowKey, FragmentKey,
-    FragmentPorts, Identity, Iface, Lease, LeaseKey, Load, Locality, NatEntry, NatKey, Neighbour,
+    FragmentPorts, Identity, Iface, Lease, LeaseKey, Load, Locality, Member, MemberKey, NatEntry, NatKey, Neighbour,
     NetId, Netns, NetnsNetwork, Network, Path, PathProbe, PortRange, PrefixKey, Probe, PublishedKey,
     RuleKey, Service, ServiceKey, Settings, SocketTranslation, SocketTranslations, Subnet,
     SubnetKey, TraceRecord, TrafficCount, TrafficKey, Vtep,
@@ -22,6 +22,8 @@ macro_rules! pod {
 }
 
 pod!(
+    Member,
+    MemberKey,
     Path,
     Address,
     NatEntry,

@@ -185,7 +185,7 @@ pub struct Endpoint {
 }
 
 /// Location of an endpoint.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Location {
     /// On this node, behind the attachment of this name.
     Attachment(String),

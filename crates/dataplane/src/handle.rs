@@ -24,6 +24,7 @@ use crate::lock::Lock;
 use crate::lower::admission::Admission;
 use crate::lower::direct_return::DirectReturn;
 use crate::lower::{self, Facts};
+use crate::multicast::{Lists, Memberships};
 use crate::names::{LinkName, Names};
 use crate::next_hops::NextHopCache;
 use crate::observe::{self, Node, Nodes, Sources};
@@ -149,6 +150,9 @@ pub struct Dataplane {
     next_hops: NextHopCache,
     router: Router,
     path_sizes: PathSizes,
+    memberships: Memberships,
+    /// The contents of the map `members`.
+    members: Lists,
     /// Has [`crate::route_mtus::run`] once the programs masquerade.
     route_mtus: tokio::task::JoinSet<()>,
     /// Results of the direct return test by node.
@@ -271,12 +275,14 @@ impl Dataplane {
         repaired.extend(repair::repairs(&drift, &changes));
         let usage = MapUsage::of(&self.maps, &wanted.tables, &observed.table_locations);
         self.status.note_usage(usage);
+        self.update_status(desired, &facts, &index);
+        let listed = self.update_members(desired, &index, None);
+        outcome.degraded.extend(listed.err().map(problem));
         self.warnings = Warnings {
             degraded: std::mem::take(&mut outcome.degraded),
             firewalls: open_firewalls(&facts.forwarded_gateways()),
             ports: port_warnings(desired, &facts, &mut self.kernel_sockets),
         };
-        self.update_status(desired, &facts, &index);
         if outcome.problems.is_empty() && truncated.is_empty() {
             self.watched.send_replace(Some(Arc::new(Expected::of(
                 &wanted,

@@ -25,6 +25,7 @@ mod kernel;
 mod kernel_state;
 mod lock;
 mod lower;
+mod multicast;
 mod names;
 mod namespace;
 mod next_hops;

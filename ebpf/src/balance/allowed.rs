@@ -57,10 +57,6 @@ global! {
 
 /// CPUs that admit connections of one client at the same moment count them as one.
 #[inline(always)]
-#[expect(
-    clippy::needless_borrows_for_generic_args,
-    reason = "a key by value would be copied"
-)]
 fn count(flags: u32, header: &Header) -> Result<(), DropReason> {
     // Connections that arrive from the middle, after their address has moved, are not new.
     if !header.may_open() {
@@ -74,18 +70,27 @@ fn count(flags: u32, header: &Header) -> Result<(), DropReason> {
     if !header.source.is_v4() {
         (key.client.words[2], key.client.words[3]) = (0, 0);
     }
-    let known = RATES.get_ptr_mut(&key);
+    spend(&key, Rate::from_flags(flags))
+        .then_some(())
+        .ok_or(DropReason::RateLimited)
+}
+
+/// Counts one event of a client; false if it is over the rate.
+#[inline(always)]
+pub(crate) fn spend(key: &RateKey, rate: Rate) -> bool {
+    let known = RATES.get_ptr_mut(key);
     // SAFETY: the pointer came from the map during this run; one aligned word.
     let rested = known.map_or(0, |it| unsafe { *it });
-    let next = Rate::from_flags(flags).admit(rested, now_ns());
-    let next = next.ok_or(DropReason::RateLimited)?;
+    let Some(next) = rate.admit(rested, now_ns()) else {
+        return false;
+    };
     match known {
         // SAFETY: as above.
         Some(rested) => unsafe { *rested = next },
         // An LRU map makes room.
-        None => drop(RATES.insert(&key, &next, BPF_ANY.into())),
+        None => drop(RATES.insert(key, next, BPF_ANY.into())),
     }
-    Ok(())
+    true
 }
 
 #[inline(always)]

@@ -161,7 +161,23 @@ impl Returned for bool {
     }
 }
 
-/// A port.
+impl Returned for u32 {
+    type Register = Self;
+
+    const MISSING: Self = 0;
+
+    #[inline(always)]
+    fn pack(self) -> Self {
+        self
+    }
+
+    #[inline(always)]
+    fn unpack(register: Self) -> Self {
+        register
+    }
+}
+
+/// A port or a size.
 impl Returned for u16 {
     type Register = u32;
 

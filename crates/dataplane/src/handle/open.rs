@@ -12,6 +12,7 @@ use crate::kernel::bpf::{self, LoadDrift, LoadError, LoadOptions, Pins, TableErr
 use crate::kernel::netlink::Netlink;
 use crate::kernel::requirements;
 use crate::lock::{self, Lock};
+use crate::multicast::{Lists, Memberships};
 use crate::names::Names;
 use crate::next_hops::NextHopCache;
 use crate::observe::Node;
@@ -79,6 +80,8 @@ impl Dataplane {
             programs,
             router: Router::start(maps.routing.clone(), Netlink::open().map_err(refused)?),
             path_sizes: PathSizes::start(maps.routing.clone()),
+            memberships: Memberships::default(),
+            members: Lists::new(),
             route_mtus: tokio::task::JoinSet::new(),
             maps: Arc::new(maps),
             consumed: Arc::new(Consumed::new(samples)),

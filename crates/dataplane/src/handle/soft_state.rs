@@ -2,8 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use abi::{MemberKey, NetId};
+
 use super::Dataplane;
 use crate::desired::Desired;
+use crate::edit::Edit;
+use crate::kernel::bpf::TableError;
+use crate::multicast::Numbers;
 use crate::lower::Facts;
 use crate::names::LinkName;
 use crate::{path_sizes, routing};
@@ -35,5 +40,42 @@ impl Dataplane {
                 nodes: others.map(|(number, node)| (*number, *node)).collect(),
             });
         }
+    }
+
+    /// Brings the lists of multicast up to date: those that an `edit` concerns, or else all. Call it after [`Self::update_status`].
+    pub(super) fn update_members(
+        &mut self,
+        desired: &Desired,
+        index: &BTreeMap<LinkName, u32>,
+        edit: Option<&Edit>,
+    ) -> Result<(), TableError> {
+        let (table, mut changed) = (&self.maps.members, self.memberships.follow(desired));
+        if edit.is_none() {
+            self.members = table.entries()?.into_iter().collect();
+        }
+        if edit.is_none_or(|it| it.has_other_nodes) {
+            changed.extend(self.memberships.networks().chain(self.members.keys().map(|it| it.net)));
+        }
+        changed.extend(edit.is_none_or(|it| !it.tasks.is_empty()).then_some(NetId::GATEWAY));
+        let others = self.status.vteps.range(1..);
+        let numbers = Numbers {
+            names: &self.names,
+            interfaces: index,
+            nodes: others.map(|(number, node)| (*node, *number)).collect(),
+        };
+        for net in changed {
+            let wanted = self.memberships.list(desired, net, &numbers);
+            // From the end, so that no entry leads to one that is missing.
+            for (key, member) in wanted.iter().rev() {
+                if self.members.get(key) != Some(member) {
+                    table.put(key, member)?;
+                    self.members.insert(*key, *member);
+                }
+            }
+            let [first, last] = [0, u32::MAX].map(|member| MemberKey { net, member });
+            let gone = self.members.extract_if(first..=last, |key, _| !wanted.contains_key(key));
+            table.remove_all(&Vec::from_iter(gone.map(|it| it.0)))?;
+        }
+        Ok(())
     }
 }

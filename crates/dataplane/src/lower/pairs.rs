@@ -18,6 +18,9 @@ use crate::problem::{Problem, ProblemCode};
 pub(super) const NEXT_HOP_V4: IpAddr = IpAddr::V4(Ipv4Addr::new(169, 254, 1, 1));
 const NEXT_HOP_V6: IpAddr = IpAddr::V6(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1));
 
+/// The interface of a task's first network.
+const FIRST_INTERFACE: &str = "eth0";
+
 /// Routing table for packets from an ingress address, in the task's namespace.
 const INGRESS: u32 = 0x6e64;
 /// Before the main table, whose overlay subnets may contain the client's address.
@@ -100,6 +103,7 @@ fn attachment_mtu(desired: &Desired, attachment: &Attachment, mtu: OverlayMtu) -
 
 fn attachment_pair(name: &str, attachment: &Attachment, interface: LinkName, mtu: u32) -> Pair {
     let addresses: BTreeSet<IpNetwork> = attachment.addresses.iter().copied().collect();
+    let has_groups = interface.as_str() == FIRST_INTERFACE && addresses.iter().any(IpNetwork::is_ipv4);
     Pair {
         namespace: attachment.namespace.clone(),
         interface,
@@ -110,9 +114,21 @@ fn attachment_pair(name: &str, attachment: &Attachment, interface: LinkName, mtu
             up: true,
             sysctls: task_sysctls(&addresses),
             addresses,
+            routes: group_routes().filter(|_| has_groups).collect(),
             ..End::default()
         },
     }
+}
+
+/// Routes for the multicast and broadcast of programs that name no interface. The default route leads out of all networks.
+fn group_routes() -> impl Iterator<Item = Route> {
+    let groups = [(Ipv4Addr::new(224, 0, 0, 0), 4), (Ipv4Addr::BROADCAST, 32)];
+    groups.into_iter().filter_map(|(address, prefix)| {
+        Some(Route {
+            destination: IpNetwork::new(address.into(), prefix).ok()?,
+            ..host_route(address.into())
+        })
+    })
 }
 
 fn gateway_pair(namespace: &Path, gateway: &Gateway, interface: LinkName, mtu: u32) -> Pair {

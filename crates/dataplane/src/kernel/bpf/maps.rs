@@ -10,7 +10,7 @@ use super::sys;
 use super::table::{CpuTable, Plain, Table, TableError};
 
 /// The pinned maps, by their names in the object.
-pub(super) const PINNED: [&str; 46] = [
+pub(super) const PINNED: [&str; 47] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",
@@ -33,6 +33,7 @@ pub(super) const PINNED: [&str; 46] = [
     "LOCALITIES",
     "MASQUERADE",
     "MASQUERADED",
+    "MEMBERS",
     "NEIGHBOURS",
     "NETNS",
     "NETWORKS",
@@ -102,6 +103,7 @@ pub(crate) struct Maps {
     pub(crate) traffic: Table<abi::TrafficKey, abi::TrafficCount>,
     pub(crate) masquerade: Table<u32, abi::PortRange>,
     pub(crate) masqueraded: Table<abi::NatKey, abi::NatEntry>,
+    pub(crate) members: Table<abi::MemberKey, abi::Member>,
     pub(crate) routing: Arc<RoutingMaps>,
     /// Filter for packets to trace.
     pub(crate) probe: Table<u32, abi::Probe>,
@@ -162,6 +164,7 @@ impl Maps {
             }),
             masquerade: table(pins, "MASQUERADE")?,
             masqueraded: table(pins, "MASQUERADED")?,
+            members: table(pins, "MEMBERS")?,
             probe: table(pins, "PROBE")?,
             correct,
         })
