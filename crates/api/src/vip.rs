@@ -106,6 +106,8 @@ pub struct Backend {
 pub enum BackendState {
     /// It is.
     Ready,
+    /// Its task is not healthy yet. It is picked while no backend is ready.
+    Starting,
     /// It keeps what it has and gets nothing new while another backend takes it.
     Draining,
     /// Its node does not answer any more: likewise.
@@ -113,11 +115,12 @@ pub enum BackendState {
 }
 
 impl BackendState {
-    /// The name on the wire: `ready`, `draining` or `unreachable`.
+    /// The name on the wire: `ready`, `starting`, `draining` or `unreachable`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Ready => "ready",
+            Self::Starting => "starting",
             Self::Draining => "draining",
             Self::Unreachable => "unreachable",
         }

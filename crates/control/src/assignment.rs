@@ -16,6 +16,9 @@ use crate::state::{Event, State};
 
 /// The node itself, the edge, and the tasks that it has to run or to end, with their services, networks, secrets, configs
 /// and volumes. Ended tasks are not included.
+///
+/// A node announces the services in its assignment by gossip. So that a name exists as long as its service does, managers also get
+/// the services without a serving task. A node keeps the services of its ended tasks, which covers the moment until managers do.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Assignment(BTreeMap<(Kind, Id), Object>);
 
@@ -40,7 +43,15 @@ impl Assignment {
             if is_assigned(task) {
                 needed.extend(needs(task));
                 all.add(task);
+            } else if state.has_format_10() && task.status.state.has_ended() {
+                needed.insert((Service::KIND, task.service));
             }
+        }
+        if state.has_format_10() && state.get(node).is_some_and(is_manager) {
+            let unserved = state.all::<Service>().filter(|service| {
+                !state.tasks_of(service.id).any(|task| is_serving(task))
+            });
+            unserved.for_each(|service| all.add(service));
         }
         let had = |it: &Volume| it.superseded.iter().any(|it| it.node == node);
         let volumes = state
@@ -66,14 +77,19 @@ impl Assignment {
     /// after the event, or a later one.
     #[must_use]
     pub fn concerned(event: &Event, state: &State) -> Option<BTreeSet<Id>> {
+        let serves = |object: &Option<Object>| matches!(object, Some(Object::Task(task)) if is_serving(task));
+        let is_service = |object: &Object| matches!(object, Object::Service(_));
+        let mut nodes = BTreeSet::new();
+        if serves(&event.before) != serves(&event.after) || event.before.iter().chain(&event.after).any(is_service) {
+            nodes.extend(state.all::<Node>().filter(|node| is_manager(node)).map(|node| node.id));
+        }
         let both = event.before.as_ref().zip(event.after.as_ref());
         if let Some((before @ Object::Task(old), after @ Object::Task(new))) = both
             && (old.node, is_assigned(old)) == (new.node, is_assigned(new))
             && tells_same(before, after)
         {
-            return Some(BTreeSet::new());
+            return Some(nodes);
         }
-        let mut nodes = BTreeSet::new();
         for object in event.before.iter().chain(&event.after) {
             match object {
                 Object::Node(it) => nodes.extend([it.id]),
@@ -208,6 +224,14 @@ fn is_assigned(task: &Task) -> bool {
     task.status.state >= TaskState::Assigned && !task.status.state.has_ended()
 }
 
+fn is_serving(task: &Task) -> bool {
+    task.status.state == TaskState::Running && task.is_wanted()
+}
+
+fn is_manager(node: &Arc<Node>) -> bool {
+    node.manager.is_some()
+}
+
 /// The objects that a node needs to run a task.
 fn needs(task: &Task) -> Vec<(Kind, Id)> {
     let process = &task.spec.process;
@@ -308,6 +332,6 @@ mod tests {
                 .difference_to(&Assignment::of(&world.state, Id::new(1)))
                 .unwrap(),
         );
-        assert_eq!(keys(&known), [(Kind::Node, Id::new(1))]);
+        assert_eq!(keys(&known), [(Kind::Node, Id::new(1)), (Kind::Service, Id::new(10))]);
     }
 }

@@ -62,16 +62,16 @@ pub(super) struct Offer {
     pub(super) targets: Vec<(String, u16)>,
 }
 
-/// The endpoints of a service that get new connections, which are those in its DNS answers.
+/// The endpoints in the DNS answers of a service: those that get new connections, and starting ones, which look for each other.
 pub(super) fn picked(service: &Service) -> impl Iterator<Item = &ServiceEndpoint> {
     let is_any_ready = is_any_ready(service);
     let endpoints = service.endpoints.iter();
-    endpoints.filter(move |it| it.weight > 0 && it.state.takes(is_any_ready))
+    endpoints.filter(move |it| it.weight > 0 && (it.state.takes(is_any_ready) || it.state == BackendState::Starting))
 }
 
 /// Whether a service has drained a backend, whatever its weight.
 pub(super) fn has_let_go(service: &Service, backend: &ServiceEndpoint) -> bool {
-    !backend.state.takes(is_any_ready(service)) && backend.state != BackendState::Ready
+    !backend.state.takes(is_any_ready(service)) && !matches!(backend.state, BackendState::Ready | BackendState::Starting)
 }
 
 fn is_any_ready(service: &Service) -> bool {

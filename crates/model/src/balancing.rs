@@ -167,11 +167,13 @@ pub enum BackendState {
     Draining,
     /// Its node is dead as far as one knows: likewise. No file says so.
     Unreachable,
+    /// It is not healthy yet. Its peers find it by name, and its VIP leads to it while no backend is ready. No published port does.
+    Starting,
 }
 
 /// A string that names no state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a state is `ready` or `draining`")]
+#[error("a state is `ready`, `starting` or `draining`")]
 pub struct UnknownState;
 
 impl BackendState {
@@ -189,6 +191,7 @@ impl BackendState {
             Self::Ready => "ready",
             Self::Draining => "draining",
             Self::Unreachable => "unreachable",
+            Self::Starting => "starting",
         }
     }
 }
@@ -200,6 +203,7 @@ impl FromStr for BackendState {
         match name {
             "ready" => Ok(Self::Ready),
             "draining" => Ok(Self::Draining),
+            "starting" => Ok(Self::Starting),
             _ => Err(UnknownState),
         }
     }

@@ -10,9 +10,16 @@ use super::snapshot::{Snapshot, backend_state, values};
 use crate::Handle;
 use node::agent::Attached;
 
-/// Finds the endpoint that a request names.
+/// Finds the endpoint that a request names. The name of a slot, as `web.1`, stands for the first endpoint of its task.
 pub(super) async fn named(agent: &Handle, wanted: &str) -> Result<Endpoint, Refusal> {
-    find(endpoints(agent).await?, wanted)
+    let all = endpoints(agent).await?;
+    let is_of_slot = |endpoint: &&Endpoint| {
+        let slot = endpoint.name.rsplit_once('.').map(|(slot, _)| slot);
+        endpoint.name.split('.').count() == 3 && slot.is_some_and(|slot| slot.eq_ignore_ascii_case(wanted))
+    };
+    // During an update a slot has two tasks.
+    let of_slot = all.iter().filter(is_of_slot).min_by_key(|endpoint| endpoint.state).cloned();
+    find(all, wanted).or_else(|refusal| of_slot.ok_or(refusal))
 }
 
 impl Named for Endpoint {

@@ -34,7 +34,7 @@ pub(crate) async fn watch(
     timeout: Duration,
 ) -> Result<Watched, Refusal> {
     let snapshot = Snapshot::of(agent)?;
-    let ends = ends(&snapshot, question)?;
+    let ends = ends(&snapshot, &agent.names, question)?;
     let client = ProbeFilter {
         protocol: ends.protocol,
         addresses: ends.own,
@@ -59,7 +59,7 @@ pub(crate) async fn send(
     timeout: Duration,
 ) -> Result<ProbeSent, Refusal> {
     let snapshot = Snapshot::of(agent)?;
-    let ends = ends(&snapshot, question)?;
+    let ends = ends(&snapshot, &agent.names, question)?;
     if ends.node != snapshot.state.node {
         return Err(Refusal::Unusable(format!(
             "{} is on node {}, not on {}",

@@ -57,6 +57,7 @@ pub(super) const fn wire_protocol(protocol: model::Protocol) -> api::Protocol {
 pub(super) const fn backend_state(state: model::BackendState) -> api::BackendState {
     match state {
         model::BackendState::Ready => api::BackendState::Ready,
+        model::BackendState::Starting => api::BackendState::Starting,
         model::BackendState::Draining => api::BackendState::Draining,
         model::BackendState::Unreachable => api::BackendState::Unreachable,
     }

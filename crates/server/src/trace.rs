@@ -16,7 +16,7 @@ pub(super) mod start;
 pub(crate) async fn show(agent: &Handle, question: &TraceQuestion) -> Result<Trace, Refusal> {
     let snapshot = Snapshot::of(agent)?;
     let start = if question.from.is_empty() {
-        first(&snapshot, question)?
+        first(&snapshot, &agent.names, question)?
     } else {
         arriving(question)?
     };

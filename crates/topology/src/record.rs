@@ -9,6 +9,7 @@
 mod assigned;
 mod own;
 mod spans;
+mod starting;
 mod steering;
 mod targets;
 pub mod tombstones;
@@ -64,8 +65,9 @@ type Filtered = Vec<(Located<Publish>, Vec<String>)>;
 /// ones are sent first.
 const FILTERED: &str = "source/";
 /// The prefixes of the records that add to a service, before its name.
-const PARTS: [&str; 4] = [
+const PARTS: [&str; 5] = [
     FILTERED,
+    starting::STARTING,
     steering::HANDOVER,
     steering::STEERING,
     targets::TARGETS,
@@ -76,7 +78,8 @@ pub(crate) const SERVICE: &str = "service/";
 /// Cuts a node's file, completed by [`crate::complete`], into records.
 #[must_use]
 pub fn cut(mut file: Topology) -> BTreeMap<String, Arc<[u8]>> {
-    let services = std::mem::take(&mut file.services);
+    let mut services = std::mem::take(&mut file.services);
+    let starting = Vec::from_iter(services.iter_mut().filter_map(|it| starting::take(&mut it.value)));
     let targets = Vec::from_iter(services.iter().filter_map(|it| targets::cut(&it.value)));
     let single = [
         file.ingress.map(Record::Ingress),
@@ -91,6 +94,7 @@ pub fn cut(mut file: Topology) -> BTreeMap<String, Arc<[u8]>> {
     records
         .map(|record| (record.key(), record.encode()))
         .chain(services.into_iter().flat_map(cut_service))
+        .chain(starting)
         .chain(targets)
         .collect()
 }
@@ -172,7 +176,7 @@ pub fn read<'a>(
     records: impl IntoIterator<Item = (&'a str, &'a Arc<[u8]>)>,
 ) -> BTreeMap<&'a str, Result<Record, BadRecord>> {
     let (mut read, mut filtered) = (BTreeMap::new(), Vec::new());
-    let (mut ranges, mut targets) = (BTreeMap::new(), Vec::new());
+    let (mut ranges, mut targets, mut starting) = (BTreeMap::new(), Vec::new(), Vec::new());
     for (key, body) in records {
         if let Some(place) = spans::parse_key(key) {
             ranges.insert(place, (key, body));
@@ -181,6 +185,8 @@ pub fn read<'a>(
                 Ok(ports) => filtered.push((format!("{SERVICE}{service}"), ports)),
                 Err(bad) => drop(read.insert(key, Err(bad))),
             }
+        } else if key.starts_with(starting::STARTING) {
+            starting.push((key, body));
         } else if key.starts_with(targets::TARGETS) {
             targets.push((key, body));
         } else if Record::has_key(key) && !steering::has_key(key) {
@@ -190,6 +196,13 @@ pub fn read<'a>(
     for (key, body) in ranges.into_values() {
         if let Some(Ok(Record::Service(service))) = read.get_mut(&*object(key))
             && let Err(bad) = spans::read(body, &mut service.value.publish)
+        {
+            read.insert(key, Err(bad));
+        }
+    }
+    for (key, body) in starting {
+        if let Some(Ok(Record::Service(service))) = read.get_mut(&*object(key))
+            && let Err(bad) = starting::read(body, &mut service.value)
         {
             read.insert(key, Err(bad));
         }
@@ -285,7 +298,7 @@ impl Record {
         let kind = key.split('/').next().unwrap_or_default();
         [
             "ingress", "gateway", "node", "network", "endpoint", "service", "source", "spans",
-            "targets",
+            "starting", "targets",
         ]
         .contains(&kind)
             || steering::has_key(key)
@@ -449,6 +462,29 @@ mod tests {
         // A node that does not know the second key does not publish the port.
         records.remove("source/web");
         assert_eq!(join(&records), service(vec![open]));
+    }
+
+    #[test]
+    fn starting_backends_travel_apart_from_their_service() {
+        let with = |states: &[(&str, &str)]| {
+            let backend = |(endpoint, state): &(&str, &str)| crate::raw::Backend {
+                endpoint: (*endpoint).into(),
+                state: (*state).into(),
+                ..crate::raw::Backend::default()
+            };
+            let mut file = service(Vec::new());
+            file.services[0].value.backends = states.iter().map(|it| backend(it).into()).collect();
+            file
+        };
+        let file = with(&[("one", "ready"), ("two", "starting")]);
+        let mut records = cut(file.clone());
+        assert_eq!(join(&records), file);
+        let later = with(&[("one", "ready"), ("two", "ready")]);
+        let mut mixed = records.clone();
+        mixed.extend(cut(later.clone()));
+        assert_eq!(join(&mixed), later);
+        records.remove("starting/web");
+        assert_eq!(join(&records), with(&[("one", "ready")]));
     }
 
     #[test]

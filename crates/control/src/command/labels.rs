@@ -5,7 +5,7 @@ use model::spec::{ServiceSpec, policy};
 use crate::{API_LABEL, ScopeLabel, backups, rebalancer};
 
 /// The labels of services that netd reads. `netd.tags.PORT` is the only family.
-const KNOWN: [&str; 26] = [
+const KNOWN: [&str; 27] = [
     ServiceSpec::ADDRESSES,
     "netd.affinity",
     "netd.algorithm",
@@ -16,6 +16,7 @@ const KNOWN: [&str; 26] = [
     backups::COMMAND,
     backups::LOAD,
     backups::SCHEDULE,
+    ServiceSpec::BEFORE_HEALTHY,
     ServiceSpec::COMPOSE,
     ServiceSpec::DATA_DIRS,
     ServiceSpec::DEPENDS_ON,

@@ -1,6 +1,6 @@
 //! This node's tasks as the data plane needs them: its part of the topology.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -24,8 +24,15 @@ use super::{namespace_name, policy};
 pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: &str) -> NodePart {
     let networks = || assignment.all::<Network>();
     let ingress = networks().find(|network| network.spec.ingress);
+    let is_reached_early = |task: &&Arc<Task>| {
+        let service = assignment.get::<Service>(task.service);
+        state(task.id) == TaskState::Starting
+            && task.is_wanted()
+            && service.is_some_and(|service| service.spec.is_reached_before_healthy())
+    };
     let view = View {
         assignment,
+        starting: &assignment.tasks().filter(is_reached_early).map(|task| task.id).collect(),
         ingress: ingress.map(|network| network.id),
         instance,
     };
@@ -38,7 +45,7 @@ pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: 
     let endpoints = attached.flat_map(|task| view.endpoints(task));
     let services = assignment.all::<Service>();
     let mut running = BTreeMap::<Id, Vec<&Task>>::new();
-    for task in tasks.iter().filter(|it| state(it.id) == TaskState::Running) {
+    for task in tasks.iter().filter(|it| state(it.id) == TaskState::Running || view.starting.contains(&it.id)) {
         running.entry(task.service).or_default().push(task);
     }
     let services =
@@ -211,6 +218,8 @@ impl Home<'_> {
 #[derive(Clone, Copy)]
 struct View<'a> {
     assignment: &'a Assignment,
+    /// The tasks that peers reach although they are not healthy yet.
+    starting: &'a BTreeSet<Id>,
     ingress: Option<Id>,
     instance: &'a str,
 }
@@ -367,14 +376,16 @@ impl View<'_> {
         ports
             .filter(|port| !has(&task.endpoint, port) && !service.is_contested(port))
             .any(|port| {
-                let mut services = self.assignment.all::<Service>();
-                services.any(|it| it.id != service.id && has(&it.endpoint, port))
+                let others = self.assignment.tasks().filter(|other| other.service != service.id);
+                let mut services = others.filter_map(|other| self.assignment.get::<Service>(other.service));
+                services.any(|other| has(&other.endpoint, port))
             })
     }
 
     fn backend(self, task: &Task, home: Home<'_>) -> (String, BackendState) {
-        let is_wanted = task.desired < TaskState::Shutdown;
-        let state = if is_wanted {
+        let state = if self.starting.contains(&task.id) {
+            BackendState::Starting
+        } else if task.desired < TaskState::Shutdown {
             BackendState::Ready
         } else {
             BackendState::Draining

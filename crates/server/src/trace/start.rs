@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use api::TraceQuestion;
 use dataplane::trace::Packet;
+use dns::server::Lookup;
 use model::{EndpointName, NodeName, PerFamily};
 use topology::{Endpoint, Node, Topology};
 
@@ -49,11 +50,11 @@ pub(crate) struct Ends {
 }
 
 /// Resolves the source and destination of a probe.
-pub(crate) fn ends(snapshot: &Snapshot, question: &TraceQuestion) -> Result<Ends, Refusal> {
+pub(crate) fn ends(snapshot: &Snapshot, names: &Lookup, question: &TraceQuestion) -> Result<Ends, Refusal> {
     let topology = &*snapshot.topology;
     let source = source(topology, question)?;
     let (host, port) = split(&question.destination)?;
-    let target = target(snapshot, &source, host, question)?;
+    let target = target((snapshot, names), &source, host, question)?;
     let (node, namespace, own) = match source {
         Source::Outside(own) => {
             return Err(Refusal::Unusable(format!(
@@ -100,7 +101,7 @@ fn alias(topology: &Topology, endpoint: &Endpoint, own: IpAddr) -> Option<IpAddr
 }
 
 /// Finds out what is to be traced.
-pub(super) fn first(snapshot: &Snapshot, question: &TraceQuestion) -> Result<Start, Refusal> {
+pub(super) fn first(snapshot: &Snapshot, names: &Lookup, question: &TraceQuestion) -> Result<Start, Refusal> {
     let protocol = number(&question.protocol)?;
     let topology = &*snapshot.topology;
     let source = source(topology, question)?;
@@ -109,7 +110,7 @@ pub(super) fn first(snapshot: &Snapshot, question: &TraceQuestion) -> Result<Sta
         port => port,
     };
     let (host, target_port) = split(&question.destination)?;
-    let target = target(snapshot, &source, host, question)?;
+    let target = target((snapshot, names), &source, host, question)?;
     let packet = |own| Packet {
         protocol,
         source: place(own, port),
@@ -236,9 +237,9 @@ fn split(text: &str) -> Result<(&str, u16), Refusal> {
     })
 }
 
-/// The address that a destination means.
+/// The address that a destination means. The answer of a source task's name server comes first.
 fn target(
-    snapshot: &Snapshot,
+    (snapshot, names): (&Snapshot, &Lookup),
     source: &Source<'_>,
     host: &str,
     question: &TraceQuestion,
@@ -249,6 +250,15 @@ fn target(
     let topology = &*snapshot.topology;
     // The family of a source that was given as an address; IPv4 where there is a choice.
     let typed: Option<IpAddr> = question.source.parse().ok();
+    if let Source::Task(endpoint, _) = source {
+        let kind = if typed.is_some_and(|address| address.is_ipv6()) { "AAAA" } else { "A" };
+        let answer = names.resolve(host, kind, Some(endpoint)).ok().flatten();
+        let records = answer.into_iter().flat_map(|answer| answer.records);
+        // Answers are shuffled, and all nodes have to choose the same address.
+        if let Some(address) = records.filter_map(|record| record.data.parse().ok()).min() {
+            return Ok(address);
+        }
+    }
     let choose = |both: &PerFamily<IpAddr>| {
         let fits = |it: &&IpAddr| typed.is_none_or(|typed| typed.is_ipv4() == it.is_ipv4());
         both.iter().find(fits).copied()

@@ -29,6 +29,7 @@ pub(super) fn mark(topology: &mut Topology, owners: &[Owner<'_>]) {
         let is_left = service
             .endpoints
             .iter()
+            .filter(|backend| backend.state != BackendState::Starting)
             .any(|backend| backend.weight > 0 && died(&backend.endpoint).is_none());
         let last = service
             .endpoints

@@ -149,6 +149,10 @@ impl OwnRecords {
             service
                 .backends
                 .retain(|it| present.contains(text(&it.value.endpoint)));
+            // As a draining one, it could get the clients of published ports.
+            service.backends.retain(|it| {
+                !super::starting::is_starting(&it.value) || !drains(text(&service.name), text(&it.value.endpoint))
+            });
             for backend in service.backends.iter_mut().map(|it| &mut it.value) {
                 if drains(text(&service.name), text(&backend.endpoint)) {
                     backend.state = BackendState::Draining.as_str().into();

@@ -120,6 +120,8 @@ impl ServiceSpec {
         check_mode(self.mode)?;
         self.check_discovery()?;
         self.check_steering()?;
+        let is_flag = |text: &str| text.parse::<bool>().is_ok();
+        self.check_label(Self::BEFORE_HEALTHY, is_flag, "`true` or `false`")?;
         policy::check_service(self)?;
         if self.mode.is_job() && self.update != UpdateSpec::default() {
             return Err(BadService::JobUpdate);

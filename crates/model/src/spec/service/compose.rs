@@ -9,6 +9,8 @@ use crate::spec::{Constraint, Operator};
 impl ServiceSpec {
     /// The container's label with [`TaskSpec::fixed_addresses`].
     pub const ADDRESSES: &str = "netd.addresses";
+    /// The label of [`Self::is_reached_before_healthy`].
+    pub const BEFORE_HEALTHY: &str = "netd.before-healthy";
     /// The label of a service whose file was written for Compose: its only task resolves the service's names to itself.
     pub const COMPOSE: &str = "netd.compose";
     /// The label with which a request states that its last constraint for one node is a tie. Its value has the targets of the
@@ -17,6 +19,13 @@ impl ServiceSpec {
     pub const DATA_DIRS: &str = "netd.data-dirs";
     /// The label with [`Self::dependencies`].
     pub const DEPENDS_ON: &str = "netd.depends-on";
+
+    /// Whether its names lead to tasks that are still starting. That is the default in a file that was written for Compose.
+    #[must_use]
+    pub fn is_reached_before_healthy(&self) -> bool {
+        let stated = self.label(Self::BEFORE_HEALTHY).and_then(|text| text.parse().ok());
+        stated.unwrap_or_else(|| self.labels.contains_key(Self::COMPOSE))
+    }
 
     /// The constraint that [`Self::DATA_DIRS`] marks.
     #[must_use]
