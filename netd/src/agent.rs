@@ -12,6 +12,7 @@ mod drains;
 mod driver;
 pub(crate) mod floating;
 mod node;
+mod outbound;
 mod peers;
 mod policies;
 pub(crate) mod saved;

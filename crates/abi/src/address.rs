@@ -104,6 +104,14 @@ impl Address {
         let [m, n, o, p] = self.words[3].to_ne_bytes();
         [a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p]
     }
+
+    /// Whether it is in 127.0.0.0/8, and is neither localhost nor 127.0.1.1, which Debian gives to the host's own name.
+    #[inline]
+    #[must_use]
+    pub const fn is_other_loopback(&self) -> bool {
+        let [first, second, third, last] = self.v4_word().to_ne_bytes();
+        self.is_v4() && first == 127 && !(second == 0 && third <= 1 && last == 1)
+    }
 }
 
 impl From<Ipv4Addr> for Address {

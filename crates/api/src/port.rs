@@ -23,6 +23,9 @@ pub struct PortRuleChange {
     /// A rate such as `100/s`, or `none`; `null` to keep the present one.
     #[serde(default)]
     pub rate: Option<String>,
+    /// The only addresses of nodes on which the port answers, or `0.0.0.0` for all; empty to keep the present ones.
+    #[serde(default)]
+    pub addresses: Vec<std::net::IpAddr>,
 }
 
 /// A published port: open on nodes' own addresses.

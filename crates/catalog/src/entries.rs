@@ -229,10 +229,12 @@ fn is_on_host(service: &Service) -> bool {
 fn offers(service: &Service) -> Vec<Offer> {
     let ports = service.endpoint.ports.iter().filter(|port| {
         let from = service.spec.clients(&port.spec);
-        from.is_empty() || from.iter().any(|it| !it.ip().is_loopback())
+        let addresses = &port.spec.addresses;
+        (from.is_empty() || from.iter().any(|it| !it.ip().is_loopback()))
+            && (addresses.is_empty() || addresses.iter().any(|address| !address.is_loopback()))
     });
     let offers = ports.map(|it| Offer {
-        address: None,
+        address: it.spec.addresses.iter().copied().find(|address| !address.is_loopback()),
         published: Some(it.port.get()),
         target: it.spec.target.get(),
         protocol: it.spec.protocol,

@@ -38,6 +38,7 @@ const KINDS: [(SpecChange, Undo); 6] = [
         }
         for (new, old) in new.endpoint.ports.iter_mut().zip(&old.endpoint.ports) {
             (new.from, new.rate) = (old.from.clone(), old.rate);
+            new.addresses.clone_from(&old.addresses);
             new.is_within_labels = old.is_within_labels;
         }
     }),

@@ -26,6 +26,8 @@ pub struct Desired {
     pub ingress: Option<NetId>,
     /// The ports with which the programs masquerade; `None` if nftables does.
     pub masquerade: Option<PortRange>,
+    /// The gateway addresses that are masqueraded as a certain address of the node, each with that address.
+    pub outbound: BTreeMap<IpAddr, IpAddr>,
     /// This node's blocks of gateway addresses.
     pub gateway_blocks: Vec<IpNetwork>,
     /// Blocks of ingress addresses besides the subnets of the ingress network: only tasks of this node have them.
@@ -75,6 +77,7 @@ impl Desired {
             data_path_port: 4789,
             ingress: None,
             masquerade: None,
+            outbound: BTreeMap::new(),
             gateway_blocks: Vec::new(),
             ingress_blocks: Vec::new(),
             vteps: BTreeSet::new(),

@@ -38,6 +38,7 @@ impl Edit {
             data_path_port,
             ingress,
             masquerade,
+            outbound,
             gateway_blocks,
             ingress_blocks,
             vteps,
@@ -62,6 +63,7 @@ impl Edit {
             && *data_path_port == new.data_path_port
             && *ingress == new.ingress
             && *masquerade == new.masquerade
+            && *outbound == new.outbound
             && *gateway_blocks == new.gateway_blocks
             && *ingress_blocks == new.ingress_blocks
             && *encryption == new.encryption

@@ -458,6 +458,7 @@ impl Dataplane {
             desired.masquerade.is_some() && has_outgoing_ipsec().map_err(problem)?;
         if desired.masquerade.is_some()
             && !self.has_seen_ipsec
+            && desired.outbound.is_empty()
             && self.maps.masqueraded.capacity() > 1
         {
             let underlay = lower::underlay(desired, &facts).ok().map(|it| it.interface);

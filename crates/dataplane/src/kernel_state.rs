@@ -170,6 +170,8 @@ pub(crate) struct Masquerade {
     pub(crate) gateways: String,
     /// Source addresses to masquerade.
     pub(crate) sources: BTreeSet<IpNetwork>,
+    /// The source addresses that leave as a certain address, each with that address.
+    pub(crate) outbound: BTreeMap<IpAddr, IpAddr>,
     /// First and last port available for masquerading.
     pub(crate) ports: (u16, u16),
     /// The packet mark of unsolicited packets.

@@ -125,7 +125,7 @@ impl PortClaims {
 fn overlap(published: IpAddr, bound: IpAddr) -> bool {
     // A socket bound to `::` usually accepts IPv4 as well.
     let takes_both = bound.is_ipv6() && bound.is_unspecified();
-    let any = published.is_unspecified() || bound.is_unspecified();
+    let any = published.is_unspecified() && !abi::Address::from(bound).is_other_loopback() || bound.is_unspecified();
     (published.is_ipv4() == bound.is_ipv4() || takes_both) && (any || published == bound)
 }
 
@@ -203,6 +203,7 @@ mod tests {
     fn sockets_overlap_ports_by_address_and_family() {
         let meets = |a: &str, b: &str| overlap(a.parse().unwrap(), b.parse().unwrap());
         assert!(meets("0.0.0.0", "127.0.0.1"));
+        assert!(!meets("0.0.0.0", "127.0.0.53") && meets("127.0.0.53", "127.0.0.53"));
         assert!(meets("0.0.0.0", "::"), "it takes IPv4 as well");
         assert!(meets("192.0.2.1", "0.0.0.0"));
         assert!(meets("::", "fd00::1"));

@@ -138,7 +138,7 @@ pub(crate) fn port_warnings(
     let by_nftables = (desired.masquerade != facts.masquerade).then(|| {
         Problem::new(
             ProblemCode::Feature,
-            "nftables masquerades instead of eBPF: this host uses IPsec or an uplink bridge with br_netfilter, or the log has an error about a map"
+            "nftables masquerades instead of eBPF: this host uses IPsec or an uplink bridge with br_netfilter, a task's network states an outbound address, or the log has an error about a map"
                 .to_owned(),
             "`masquerade = \"nftables\"`",
         )

@@ -274,6 +274,7 @@ impl PortConfig {
             direct_return: false,
             from: Vec::new(),
             rate: None,
+            addresses: Vec::new(),
         })
     }
 

@@ -26,6 +26,8 @@ pub struct NodePart {
     pub steering: NodeSteering,
     /// The policies of tasks by their namespaces' names, as far as they are known; `None` for an open task. They are in no record.
     pub policies: BTreeMap<String, Option<TaskPolicy>>,
+    /// The addresses from which the connections of tasks leave, by their namespaces' names, likewise; none for the node's own choice.
+    pub outbound_addresses: BTreeMap<String, Vec<IpAddr>>,
     /// It is in no record either; `None` before the first assignment.
     pub edge: Option<Edge>,
 }

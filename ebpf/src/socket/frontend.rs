@@ -63,7 +63,8 @@ pub(super) fn find(
     Ok(None)
 }
 
-/// The service that publishes the port, if the address is one of the node's own.
+/// The service that publishes the port, if the address is one of the node's own. A port on all addresses leaves the other
+/// loopback addresses to the host.
 #[inline(always)]
 pub(super) fn published(header: &Header) -> Option<&'static Service> {
     let any = if header.destination.is_v4() {
@@ -77,7 +78,7 @@ pub(super) fn published(header: &Header) -> Option<&'static Service> {
     let service = is_addressed
         .then(|| mesh::published_on(header, header.destination))
         .flatten()
-        .or_else(|| mesh::published_on(header, any))?;
+        .or_else(|| mesh::published_on(header, any).filter(|_| !header.destination.is_other_loopback()))?;
     let is_own = is_loopback(&header.destination)
         || header.destination == any
         || ADDRESSES.get_ptr(header.destination).is_some();

@@ -136,10 +136,11 @@ pub(crate) const fn ingress_port(port: Option<u16>, target: u16, protocol: Proto
         direct_return: false,
         from: Vec::new(),
         rate: None,
+        addresses: Vec::new(),
     }
 }
 
-/// `published=8080,target=80,protocol=tcp,mode=host,from=192.0.2.0/24,rate=100/s`; `from` may be repeated.
+/// `published=8080,target=80,protocol=tcp,mode=host,from=192.0.2.0/24,rate=100/s`; `from` and `address` may be repeated.
 pub(crate) fn publish(text: &str) -> Result<Publish, String> {
     change_port(ingress_port(None, 0, Protocol::Tcp), text)
 }
@@ -152,9 +153,10 @@ pub(crate) fn port_number(text: &str) -> Result<(u16, Protocol), String> {
 
 /// Changes the fields of a port that the long form states.
 pub(crate) fn change_port(mut publish: Publish, text: &str) -> Result<Publish, String> {
-    let mut from = Vec::new();
+    let (mut from, mut addresses) = (Vec::new(), Vec::new());
     for (name, value) in fields(text)? {
         match name {
+            "address" => addresses.push(value.parse().map_err(|_| format!("{value} is not an IP address"))?),
             "published" => publish.port = Some(number(value)?).filter(|it| *it != 0),
             "target" => publish.target = number(value)?,
             "protocol" => publish.protocol = read_protocol(value)?,
@@ -181,6 +183,9 @@ pub(crate) fn change_port(mut publish: Publish, text: &str) -> Result<Publish, S
     }
     if !from.is_empty() {
         publish.from = from;
+    }
+    if !addresses.is_empty() {
+        publish.addresses = addresses;
     }
     let has_target = publish.target > 0;
     has_target

@@ -38,10 +38,10 @@ pub(super) async fn ports(
     let (filter, list) = match verb {
         PortVerb::Ls { filter, list } => (filter, list),
         PortVerb::Restrict { port, from, rate } => {
-            return change_port_rule(client, port, (from, rate), out).await;
+            return change_port_rule(client, port, (from, rate, Vec::new()), out).await;
         }
         PortVerb::Open { port } => {
-            let lifted = (vec!["any".to_owned()], Some("none".to_owned()));
+            let lifted = (vec!["any".to_owned()], Some("none".to_owned()), vec![Ipv4Addr::UNSPECIFIED.into()]);
             return change_port_rule(client, port, lifted, out).await;
         }
     };
@@ -53,7 +53,7 @@ pub(super) async fn ports(
 async fn change_port_rule(
     client: &Client,
     (port, protocol): (u16, api::Protocol),
-    (from, rate): (Vec<String>, Option<String>),
+    (from, rate, addresses): (Vec<String>, Option<String>, Vec<IpAddr>),
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let change = api::PortRuleChange {
@@ -61,6 +61,7 @@ async fn change_port_rule(
         protocol,
         from,
         rate,
+ addresses,
     };
     let accepted = client.change_port_rule(&change).await?;
     print::warn(&accepted.warnings);

@@ -66,6 +66,7 @@ pub(super) struct NodeAgent {
     /// Latest desired state from the managers, including peer discovery.
     desired_state: DesiredState,
     policies: Policies,
+    outbound: super::outbound::OutboundAddresses,
     edge: Saved<Edge>,
     floating: watch::Sender<Wanted>,
     /// Stored, since forwarding has to go on before gossip has the claims again.

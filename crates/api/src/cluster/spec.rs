@@ -143,6 +143,9 @@ pub struct Publish {
     /// The limit of each client's new connections, such as `100/s` or `10/m`; left out for none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<String>,
+    /// The addresses of nodes on which the port answers; left out for all. `0.0.0.0` ends such a restriction.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<std::net::IpAddr>,
 }
 
 /// A task that is to be. A task whose service says something else is replaced.

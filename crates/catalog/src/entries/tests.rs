@@ -175,6 +175,7 @@ impl World {
                 returns: Returns::Via,
                 from: model::Sources::default(),
                 is_within_labels: false,
+addresses: [].into(),
             },
         };
         web.endpoint.ports = ports.iter().map(published).collect();

@@ -1,7 +1,7 @@
 //! Published ports. One that is private in the file never becomes public.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use api::cluster::{NetworkUse, Publish};
 use api::{ContainerPort, PortMode};
@@ -30,13 +30,14 @@ impl Lowering<'_> {
             let place = port
                 .port
                 .map(|it| *places.entry((it, port.protocol)).or_insert(ports.len()));
-            match place.and_then(|it| ports.get(it)) {
+            match place.and_then(|it| ports.get_mut(it)) {
                 None => ports.push(port),
-                // One line for each family of addresses.
-                Some(earlier) if *earlier == port => {}
+                // One line for each address.
+                Some(earlier) if is_same_port(earlier, &port) => earlier.addresses.extend(port.addresses),
                 Some(_) => return Err(clash(item, "port", item["published"].as_str())),
             }
         }
+        ports.iter_mut().for_each(settle_addresses);
         Ok(ports)
     }
 
@@ -52,14 +53,7 @@ impl Lowering<'_> {
             let text = format!("of {first}-{last} only {first} is published: it serves all tasks");
             self.reader.warn(&item.at, text);
         }
-        let from = match parse::<IpAddr>(&item["host_ip"], "host_ip", "an IP address")? {
-            Some(address) if address.to_canonical().is_loopback() => vec![LOOPBACK.to_owned()],
-            Some(address) if !address.is_unspecified() => {
-                let reason = "nodes answer on all their addresses; leave it out, or use 127.0.0.1";
-                return Err(item["host_ip"].unsupported("a port on the address", reason));
-            }
-            Some(_) | None => Vec::new(),
-        };
+        let address = parse::<IpAddr>(&item["host_ip"], "host_ip", "an IP address")?;
         Ok(Publish {
             port: read.port,
             target: read.target,
@@ -71,8 +65,26 @@ impl Lowering<'_> {
             algorithm: None,
             affinity: 0,
             direct_return: false,
-            from,
+            from: Vec::new(),
+            addresses: vec![address.map_or(Ipv4Addr::UNSPECIFIED.into(), |stated| stated.to_canonical())],
             rate: None,
         })
     }
+}
+
+/// Whether two lines differ in nothing but their addresses. One on all addresses contradicts one on a single address.
+fn is_same_port(earlier: &Publish, later: &Publish) -> bool {
+    let is_on_all = |port: &Publish| port.addresses.iter().any(IpAddr::is_unspecified);
+    let addresses = earlier.addresses.clone();
+    is_on_all(earlier) == is_on_all(later) && *earlier == Publish { addresses, ..later.clone() }
+}
+
+/// A port on localhost alone becomes an allowlist, which holds for both families. One on all addresses states nothing.
+fn settle_addresses(port: &mut Publish) {
+    let is_localhost = |address: &IpAddr| *address == Ipv4Addr::LOCALHOST || *address == Ipv6Addr::LOCALHOST;
+    if port.addresses.iter().all(is_localhost) {
+        port.from = vec![LOOPBACK.to_owned()];
+        port.addresses.clear();
+    }
+    port.addresses.retain(|address| !address.is_unspecified());
 }

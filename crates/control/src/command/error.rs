@@ -136,6 +136,10 @@ pub enum CommandError {
         "no client could connect to the port that leads to {target}: the ingress network has {family} alone, and `from` has no {family} prefix"
     )]
     NoClient { target: Port, family: Family },
+    #[error(
+        "no client could connect to a port on {address}: it has to be a unicast address, of a family that the ingress network and the port's allowlist have"
+    )]
+    UnusableAddress { address: std::net::IpAddr },
 
     #[error("ingress network ({network}) is already present")]
     SecondIngress { network: Id },
@@ -347,6 +351,7 @@ impl CommandError {
             | Self::Limit { .. }
             | Self::PortTaken { .. }
             | Self::NoClient { .. }
+            | Self::UnusableAddress { .. }
             | Self::Missing { .. }
             | Self::PreviousMissing(_)
             | Self::ExplicitIngress { .. }

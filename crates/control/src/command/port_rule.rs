@@ -37,6 +37,9 @@ pub fn change_port_rule(
                 if !stated.from.is_empty() {
                     port.from = stated.from.clone();
                 }
+                if !stated.addresses.is_empty() {
+                    port.addresses.clone_from(&stated.addresses);
+                }
                 port.rate = stated.rate.or(port.rate);
             }
             updates.push(Verb::Update {

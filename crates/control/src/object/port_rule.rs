@@ -17,4 +17,5 @@ pub struct PortRule {
     pub protocol: Protocol,
     pub from: Sources,
     pub rate: Option<Rate>,
+    pub addresses: std::collections::BTreeSet<std::net::IpAddr>,
 }

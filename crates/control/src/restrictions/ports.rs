@@ -4,6 +4,7 @@
 //! Otherwise it is a [`PortRule`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use model::spec::{PublishSpec, ServiceSpec};
 use model::steering::Rate;
@@ -20,6 +21,8 @@ pub struct Limits {
     /// Empty for all clients.
     pub from: Sources,
     pub rate: Option<Rate>,
+    /// The addresses on which the port answers; none for all.
+    pub addresses: BTreeSet<IpAddr>,
 }
 
 /// A published number with its protocol.
@@ -37,11 +40,12 @@ impl Limits {
         Self {
             from: port.from.clone(),
             rate: port.rate,
+ addresses: port.addresses.clone(),
         }
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        self.from.is_empty() && self.rate.is_none()
+        self.from.is_empty() && self.rate.is_none() && self.addresses.is_empty()
     }
 
     /// These limits with the changes that a request has `stated`.
@@ -52,7 +56,12 @@ impl Limits {
             from => from.clone(),
         };
         let rate = stated.rate.or(self.rate).filter(|rate| *rate != Rate::NONE);
-        Self { from, rate }
+        let addresses = match &stated.addresses {
+            addresses if addresses.is_empty() => self.addresses.clone(),
+            addresses if addresses.iter().any(IpAddr::is_unspecified) => BTreeSet::new(),
+            addresses => addresses.clone(),
+        };
+        Self { from, rate, addresses }
     }
 }
 
@@ -100,8 +109,8 @@ pub fn port_rules(state: &State) -> BTreeMap<Number, (Limits, Option<&Service>)>
     let earlier =
         format9::port_rules(state).filter_map(|port| Some((number(port)?, Limits::of(port))));
     let idle = state.all::<PortRule>().map(|rule| {
-        let (from, rate) = (rule.from.clone(), rule.rate);
-        ((rule.port, rule.protocol), Limits { from, rate })
+        let (from, rate, addresses) = (rule.from.clone(), rule.rate, rule.addresses.clone());
+        ((rule.port, rule.protocol), Limits { from, rate, addresses })
     });
     let idle = earlier.chain(idle);
     let mut rules = BTreeMap::from_iter(idle.map(|(number, limits)| (number, (limits, None))));
@@ -150,7 +159,7 @@ fn settle(
         let untouched = known.filter(|known| has_same_labels && Limits::of(known) == limits);
         let has_both = has_list && !limits.from.is_empty() || has_rate && limits.rate.is_some();
         port.is_within_labels = untouched.map_or(has_both, |known| known.is_within_labels);
-        (port.from, port.rate) = (limits.from, limits.rate);
+        (port.from, port.rate, port.addresses) = (limits.from, limits.rate, limits.addresses);
     }
     if !state.has_format_10() {
         format9::store_limits(spec);
@@ -173,6 +182,12 @@ pub(super) fn guard_targets(
     earlier: &mut ServiceSpec,
     has_new_policy: bool,
 ) {
+    for port in earlier.endpoint.ports.iter_mut().filter(|port| port.addresses.is_empty()) {
+        let ports = present.endpoint.ports.iter();
+        let ways = ports.filter(|other| (other.target, other.protocol) == (port.target, port.protocol));
+        // An empty set comes first.
+        port.addresses = ways.map(|way| &way.addresses).min().cloned().unwrap_or_default();
+    }
     if earlier.has_default_clients() {
         return;
     }
@@ -235,6 +250,7 @@ pub(crate) fn store(draft: &mut Draft, number: Number, limits: Limits) {
             protocol: number.1,
             from: limits.from,
             rate: limits.rate,
+ addresses: limits.addresses,
         };
         draft.put(rule);
     }

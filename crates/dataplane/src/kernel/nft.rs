@@ -7,6 +7,7 @@ mod source_nat;
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
+use std::net::IpAddr;
 use std::process::{Command, Output, Stdio};
 
 use ipnetwork::IpNetwork;
@@ -127,22 +128,21 @@ fn masquerading(table: &str, masquerade: &Masquerade) -> Vec<Value> {
         vec![from_outside, tunnel.clone(), notrack.clone()],
     ));
     commands.push(rule("output", vec![tunnel, notrack]));
-    for source in &masquerade.sources {
-        let matches = [
-            from(*source),
-            interface("oifname", "!=", &masquerade.gateways),
-        ];
+    // The first rule that matches counts, so single addresses come first.
+    let single = masquerade.outbound.iter().map(|(source, address)| {
+        let family = if address.is_ipv4() { "ip" } else { "ip6" };
+        (IpNetwork::from(*source), "snat", json!({"family": family, "addr": address}))
+    });
+    let others = masquerade.sources.iter().map(|source| (*source, "masquerade", Value::Null));
+    for (source, statement, mut options) in single.chain(others) {
+        let matches = [from(source), interface("oifname", "!=", &masquerade.gateways)];
         let ported = json!({"match": {
             "op": "==", "left": {"meta": {"key": "l4proto"}}, "right": {"set": ["tcp", "udp"]},
         }});
+        let without = matches.iter().cloned().chain([json!({statement: options})]).collect();
         let (first, last) = masquerade.ports;
-        let ports = json!({"masquerade": {"port": {"range": [first, last]}}});
-        let with_ports = matches.iter().cloned().chain([ported, ports]).collect();
-        let without = matches
-            .iter()
-            .cloned()
-            .chain([json!({"masquerade": null})])
-            .collect();
+        options["port"] = json!({"range": [first, last]});
+        let with_ports = matches.into_iter().chain([ported, json!({statement: options})]).collect();
         commands.push(rule("postrouting", with_ports));
         commands.push(rule("postrouting", without));
     }
@@ -230,6 +230,10 @@ fn read_masquerade(rules: &[&[Value]]) -> Masquerade {
                 masquerade.sources.extend(source);
             } else if part.get("masquerade").is_some() {
                 plain.extend(source);
+            } else if part["snat"].get("port").is_some() {
+                let address = |value: &Value| value.as_str()?.parse::<IpAddr>().ok();
+                let source = expression.iter().find_map(|part| address(&part["match"]["right"]));
+                masquerade.outbound.extend(source.zip(address(&part["snat"]["addr"])));
             } else if part.get("notrack").is_some() {
                 untracked.extend(expression.iter().find_map(read_destination));
             } else if part.get("drop").is_some() {

@@ -14,6 +14,7 @@ pub(super) fn lower(desired: &Desired, facts: &Facts) -> Option<Firewall> {
     let masquerade = (has_tasks && facts.masquerade.is_none()).then(|| Masquerade {
         gateways: facts.names.gateway_prefix(),
         sources: desired.gateway_blocks.iter().copied().collect(),
+        outbound: desired.outbound.clone(),
         ports: largest_gap(&settings::ports(desired)),
         mark: MARK_UNSOLICITED,
         untracked: desired.data_path_port,

@@ -79,7 +79,7 @@ pub(super) fn check_clients(
                 .spec
                 .ports
                 .iter()
-                .any(|it| !it.from.is_empty() || it.rate.is_some())
+                .any(|it| !it.from.is_empty() || it.rate.is_some() || !it.addresses.is_empty())
         {
             remarks.add(
                 Code::Restrictions,

@@ -1,5 +1,7 @@
 //! What a network is to be.
 
+use std::net::IpAddr;
+
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
@@ -60,6 +62,14 @@ pub enum BadNetwork {
         /// What is not part of it.
         range: IpNetwork,
     },
+    /// An option names no address from which packets can leave.
+    #[error("option {option}: `{value}` is not a unicast address of that family")]
+    Outbound {
+        /// Its name.
+        option: &'static str,
+        /// Its value.
+        value: String,
+    },
     /// Its default policy is invalid.
     #[error(transparent)]
     Policy(#[from] BadPolicy),
@@ -75,6 +85,24 @@ pub enum BadNetwork {
 const ENCRYPTED: &str = "encrypted";
 
 impl NetworkSpec {
+    /// The driver options with [`Self::outbound`].
+    pub const OUTBOUND: [(Family, &str); 2] = [(Family::V4, "com.docker.network.host_ipv4"), (Family::V6, "com.docker.network.host_ipv6")];
+
+    /// The addresses of a node from which the connections of this network's tasks leave.
+    ///
+    /// # Errors
+    /// When an option has no such address.
+    pub fn outbound(&self) -> Result<Vec<IpAddr>, BadNetwork> {
+        let read = |(family, option): (Family, &'static str)| {
+            let value = self.driver_options.get(option)?;
+            let address = value.parse::<IpAddr>().ok().filter(|address| {
+                Family::of(*address) == family && !address.is_unspecified() && !address.is_loopback() && !address.is_multicast()
+            });
+            Some(address.ok_or_else(|| BadNetwork::Outbound { option, value: value.clone() }))
+        };
+        Self::OUTBOUND.into_iter().filter_map(read).collect()
+    }
+
     /// A network with the defaults.
     #[must_use]
     pub const fn named(name: NetworkName) -> Self {
@@ -140,6 +168,7 @@ impl NetworkSpec {
         if let Some(vni) = self.vni {
             Vni::try_from(i64::from(vni))?;
         }
+        self.outbound()?;
         Ok(policy::check_network(self)?)
     }
 }

@@ -186,4 +186,7 @@ pub struct PublishSpec {
     /// the labels, and they go on doing so until a command changes either.
     #[serde(default)]
     pub is_within_labels: bool,
+    /// The addresses of nodes on which it answers; none for all.
+    #[serde(default)]
+    pub addresses: std::collections::BTreeSet<std::net::IpAddr>,
 }

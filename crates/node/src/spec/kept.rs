@@ -287,7 +287,7 @@ fn platform(text: &str) -> Platform {
 fn publish(spec: &wire::Publish) -> Result<PublishSpec, BadSpec> {
     let algorithm = (spec.algorithm.as_deref(), Algorithm::DEFAULT_PUBLISHED);
     let port = |number: u16| Port::try_from(i64::from(number));
-    let Limits { from, rate } = port_limits(&spec.from, spec.rate.as_deref())?;
+    let Limits { from, rate, addresses } = port_limits(&spec.from, spec.rate.as_deref(), &spec.addresses)?;
     Ok(PublishSpec {
         published: spec.port.map(port).transpose()?,
         target: port(spec.target)?,
@@ -302,15 +302,17 @@ fn publish(spec: &wire::Publish) -> Result<PublishSpec, BadSpec> {
         from,
         rate,
         is_within_labels: false,
+addresses,
     })
 }
 
-/// The clients and the rate that a request states for a port. `any` and `none` end a restriction.
+/// The clients, the rate and the addresses that a request states for a port. `any`, `none` and `0.0.0.0` end a restriction.
 ///
 /// # Errors
-/// When either is invalid.
-pub fn port_limits(from: &[String], rate: Option<&str>) -> Result<Limits, BadSpec> {
+/// When the clients or the rate are invalid.
+pub fn port_limits(from: &[String], rate: Option<&str>, addresses: &[std::net::IpAddr]) -> Result<Limits, BadSpec> {
     Ok(Limits {
+ addresses: addresses.iter().map(std::net::IpAddr::to_canonical).collect(),
         from: if from == ["any"] {
             Sources::everyone()
         } else {

@@ -135,6 +135,7 @@ fn publish(port: &PublishSpec) -> wire::Publish {
         direct_return: port.returns == Returns::Direct,
         from: port.from.iter().map(|it| it.to_string()).collect(),
         rate: port.rate.map(|it| it.to_string()),
+        addresses: port.addresses.iter().copied().collect(),
     }
 }
 

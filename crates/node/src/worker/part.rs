@@ -42,7 +42,7 @@ pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: 
     };
     let tasks: Vec<&Task> = assignment.tasks().map(AsRef::as_ref).collect();
     let attached = tasks.iter().filter(has_namespace);
-    let endpoints = attached.flat_map(|task| view.endpoints(task));
+    let endpoints = attached.clone().flat_map(|task| view.endpoints(task));
     let services = assignment.all::<Service>();
     let mut running = BTreeMap::<Id, Vec<&Task>>::new();
     for task in tasks.iter().filter(|it| state(it.id) == TaskState::Running || view.starting.contains(&it.id)) {
@@ -80,8 +80,18 @@ pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: 
                 .collect(),
         },
         policies: policies.collect(),
+        outbound_addresses: attached.filter_map(|task| Some((namespace_name(instance, task.id), outbound_addresses(assignment, task)?))).collect(),
         edge: Some(assignment.edge()),
     }
+}
+
+/// The outbound addresses that a task's networks state, in their order; `None` while one of the networks is not known.
+fn outbound_addresses(assignment: &Assignment, task: &Task) -> Option<Vec<IpAddr>> {
+    let mut addresses = Vec::new();
+    for used in &task.spec.networks {
+        addresses.extend(assignment.get::<Network>(used.network)?.spec.outbound().unwrap_or_default());
+    }
+    Some(addresses)
 }
 
 /// The settings of a service under each of its names, if it has any.

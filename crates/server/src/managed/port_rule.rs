@@ -13,7 +13,7 @@ pub(crate) async fn change(agent: &ThisNode, change: &PortRuleChange) -> Result<
     let port = model::Port::try_from(i64::from(change.port)).map_err(super::BadSpec::from)?;
     let (number, stated) = (
         (port, change.protocol.same()),
-        node::spec::port_limits(&change.from, change.rate.as_deref())?,
+        node::spec::port_limits(&change.from, change.rate.as_deref(), &change.addresses)?,
     );
     manager.latest().await?;
     let notes = manager
@@ -70,7 +70,7 @@ pub(crate) fn idle(state: &State, served: &[Port]) -> Vec<Port> {
                     affinity: 0,
                     mode: PortMode::Ingress,
                     nodes: Vec::new(),
-                    addresses: Vec::new(),
+                    addresses: limits.addresses.iter().copied().collect(),
                     r#return: String::new(),
                     from: limits
                         .from

@@ -215,7 +215,10 @@ fn publish((port, spec): &(Port, PublishSpec)) -> raw::Publish {
         affinity: i64::from(spec.balancing.affinity.seconds()).into(),
         mode: spec.mode.as_str().into(),
         nodes: Field::Absent,
-        addresses: Field::Absent,
+        addresses: match Vec::from_iter(&spec.addresses) {
+            addresses if addresses.is_empty() => Field::Absent,
+            addresses => texts(&addresses).into(),
+        },
         returns: spec.returns.as_str().into(),
         from: from.map_or(Field::Absent, Into::into),
     }

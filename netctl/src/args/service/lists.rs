@@ -23,10 +23,10 @@ pub(in crate::args) fn ports(text: &str) -> Result<Ports, String> {
     }
     let mut all = Vec::new();
     for it in ContainerPort::from_publish(text).map_err(|error| error.to_string())? {
-        if it.address.is_some() {
-            return Err("a service publishes its ports on all addresses".to_owned());
-        }
-        let port = |number| ingress_port(number, it.target, it.protocol);
+        let port = |number| Publish {
+            addresses: Vec::from_iter(it.address),
+            ..ingress_port(number, it.target, it.protocol)
+        };
         match it.port.zip(it.last_port) {
             Some((first, last)) => all.extend((first..=last).map(Some).map(port)),
             None => all.push(port(it.port)),
@@ -53,7 +53,7 @@ impl StatedPorts {
     /// A port that exists keeps the options that are not stated. A restriction may name an automatic one by its `allocated` number.
     pub(super) fn add_to(self, all: &mut Vec<Publish>, allocated: &[ServicePort]) {
         let key = |it: &Publish| (it.port, it.target, it.protocol, it.mode);
-        let restricts = ["from=", "rate="].iter().any(|it| self.text.contains(it));
+        let restricts = ["from=", "rate=", "address="].iter().any(|it| self.text.contains(it));
         for port in self.ports.0 {
             let is_allocated = allocated
                 .iter()
@@ -76,6 +76,7 @@ impl StatedPorts {
                             .expect("the text has been read before")
                     }
                 }
+                Some(known) if !port.addresses.is_empty() => known.addresses = port.addresses,
                 Some(_) => {}
                 None => all.push(port),
             }

@@ -63,7 +63,7 @@ impl NodeAgent {
     /// are retried in the next pass.
     pub(super) async fn take_desired_state(&mut self) {
         if let Some(part) = &self.desired_state.part
-            && self.policies.update(part)
+            && self.policies.update(part) | self.outbound.update(part)
         {
             // The topology may stay as it is.
             self.apply_due = Some(Instant::now());

@@ -239,6 +239,7 @@ impl NodeAgent {
         let mut desired = desired;
         desired::spare(&mut desired, &self.desired_state.host);
         desired.blocked = blocked;
+        desired.outbound = self.outbound.by_gateway_address(&desired);
         desired.masquerade = self.config.masquerade;
         if self.edge.get().routed {
             desired.encapsulation = dataplane::Encapsulation::Routed;

@@ -28,7 +28,7 @@ pub(super) struct Proposal {
     pub(super) ties: Vec<Tie>,
     /// The restricting labels that the request has stated as `any`.
     pub(super) lifted: Vec<&'static str>,
-    /// The indexes of the ports for which it has stated `from=any`.
+    /// The indexes of the ports for which it has stated `from=any` or `address=0.0.0.0`.
     pub(super) opened: BTreeSet<usize>,
     /// The findings so far.
     pub(super) findings: Vec<Finding>,
@@ -71,9 +71,9 @@ impl Proposal {
 
     /// Whether a port is open to all, although the request does not say so.
     pub(super) fn is_silently_open(&self, index: usize) -> bool {
-        self.spec
-            .clients(&self.spec.endpoint.ports[index])
-            .is_empty()
+        let port = &self.spec.endpoint.ports[index];
+        self.spec.clients(port).is_empty()
+            && port.addresses.is_empty()
             && !self.opened.contains(&index)
             && !self.lifted.contains(&ServiceSpec::PORTS_FROM)
     }
@@ -81,7 +81,7 @@ impl Proposal {
     fn complete_restrictions(&mut self, state: &State) {
         self.lifted = restrictions::take_lifted(&mut self.spec);
         let stated = Vec::from_iter(self.spec.endpoint.ports.iter().map(Limits::of));
-        let opened = (0..stated.len()).filter(|index| stated[*index].from == Sources::everyone());
+        let opened = (0..stated.len()).filter(|index| stated[*index].from == Sources::everyone() || stated[*index].addresses.iter().any(std::net::IpAddr::is_unspecified));
         self.opened = opened.collect();
         restrictions::ports::complete(state, self.present.as_deref(), &mut self.spec);
         let ports = self.spec.endpoint.ports.iter().zip(&stated);
@@ -89,7 +89,8 @@ impl Proposal {
             ports.filter(|(port, stated)| Limits::default().changed_by(stated) != Limits::of(port));
         let texts = kept.take(MAX_PORTS).map(|(port, _)| {
             let from = (!port.from.is_empty()).then(|| format!("from={}", port.from));
-            let rule = Vec::from_iter(from.into_iter().chain(port.rate.map(|rate| format!("rate={rate}")))).join(", ");
+            let addresses = port.addresses.iter().map(|address| format!("address={address}"));
+            let rule = Vec::from_iter(addresses.chain(from).chain(port.rate.map(|rate| format!("rate={rate}")))).join(", ");
             match port.published {
                 Some(number) => format!(
                     "port {number} keeps its rule ({rule}), which only `netctl port open {number}/{}` removes",

@@ -29,6 +29,7 @@ pub(super) fn before_change(
         .iter()
         .filter(|finding| finding.is_refusal());
     let mut refusals = Vec::from_iter(found.cloned());
+    refusals.extend(unfinished_upgrade(state, &proposal.spec));
     refusals.extend(forked_data(state, proposal));
     refusals.extend(tied_elsewhere(state, proposal));
     refusals.extend(second_writers(state, proposal, &request.verb));
@@ -47,6 +48,16 @@ pub(super) fn before_change(
 /// Refuses an update after which a task with data would wait until a person acts. A deploy lists such waits in its plan.
 pub(super) fn after_change(before: &State, after: &State, proposal: &Proposal) -> Vec<Finding> {
     Code::NoNode.each(new_obstacles(before, after, &proposal.spec))
+}
+
+/// Nodes of the release before would ignore these settings, and open a port or a route.
+fn unfinished_upgrade(state: &State, spec: &ServiceSpec) -> Option<Finding> {
+    let has_address = spec.endpoint.ports.iter().any(|port| !port.addresses.is_empty());
+    let setting = has_address.then_some("a port on one address").filter(|_| !state.has_format_10())?;
+    Some(Code::UnfinishedUpgrade.with(format!(
+        "service {} has {setting}, which needs release 0.11.0 on all nodes: finish `netctl cluster upgrade`",
+        spec.name
+    )))
 }
 
 /// Rule 3: further tasks would start on empty copies of a single task's files, or write beside it.
@@ -286,7 +297,7 @@ fn open_ports(proposal: &Proposal) -> Option<Finding> {
             .iter()
             .map(move |port| (present, port))
     }) {
-        let targets = if present.clients(port).is_empty() {
+        let targets = if present.clients(port).is_empty() && port.addresses.is_empty() {
             &mut open_targets
         } else {
             &mut restricted_targets

@@ -1,5 +1,7 @@
 //! Published ports that only some clients can use.
 
+use std::net::IpAddr;
+
 use model::spec::{PublishSpec, ServiceSpec};
 use model::{Family, Sources};
 
@@ -10,6 +12,17 @@ use crate::draft::Draft;
 pub(super) fn check(draft: &Draft, spec: &ServiceSpec) -> Result<(), CommandError> {
     let subnets = draft.ingress().map(|it| it.subnets.clone());
     let subnets = subnets.unwrap_or_default();
+    for port in &spec.endpoint.ports {
+        let is_usable = |address: &IpAddr| {
+            let (family, clients) = (Family::of(*address), spec.clients(port));
+            !address.is_multicast()
+                && (clients.is_empty() || clients.has(family))
+                && (subnets.is_empty() || subnets.iter().any(|subnet| Family::of_subnet(*subnet) == family))
+        };
+        if let Some(address) = port.addresses.iter().copied().find(|address| !is_usable(address)) {
+            return Err(CommandError::UnusableAddress { address });
+        }
+    }
     for port in filtered(spec) {
         // Two lists of 64 prefixes can have more in common.
         let wanted = spec.clients(port).iter().count() as u64;

@@ -212,6 +212,7 @@ impl Sites {
             from: Sources::default(),
             rate: None,
             is_within_labels: false,
+addresses: [].into(),
         }];
         self.ask(|draft| command::create_service(draft, spec))
             .unwrap();
@@ -269,6 +270,7 @@ impl Sites {
                 returns: Returns::Via,
                 from: from.clone(),
                 is_within_labels: false,
+addresses: [].into(),
             });
         }
         self.ask(|draft| command::create_service(draft, spec))

@@ -73,7 +73,7 @@ impl Reader<'_> {
             for text in addresses {
                 let address = self.report.address(text);
                 if let Some(address) = address
-                    && (address.is_unspecified() || address.is_loopback() || address.is_multicast())
+                    && (address.is_unspecified() || address.is_multicast())
                 {
                     let kind = ProblemKind::UndialledAddress { address };
                     self.report.add(text.line, kind);

@@ -31,6 +31,11 @@ fn with_address(mut spec: ServiceSpec) -> ServiceSpec {
 }
 
 const REFUSALS: &[Row] = &[
+    (Code::UnfinishedUpgrade, |world| {
+        let mut web = publishing(plain("web"), 80, "");
+        web.endpoint.ports[0].addresses = [[100, 64, 0, 1].into()].into();
+        [cluster_of(Format::new(9)).codes_of(web.clone()), world.codes_of(web)]
+    }),
     (Code::DroppedAddress, |world| {
         world.put(Service::new(
             Id::new(9),

@@ -38,7 +38,7 @@ fn the_rule_of_a_number_outlives_deploys_and_services() {
 
         let open = Limits {
             from: Sources::everyone(),
-            rate: None,
+            ..Limits::default()
         };
         world
             .ask(|draft| change_port_rule(draft, number(&port(80)).unwrap(), &open))
@@ -95,4 +95,26 @@ fn a_rollback_keeps_the_present_restrictions() {
         (Mode::Replicated { replicas: 1 }, Some("none"))
     );
     assert_eq!(clients(&world, id), OFFICE);
+}
+
+#[test]
+fn the_address_of_a_port_is_part_of_its_rule() {
+    let on = |address: [u8; 4], number| {
+        let mut spec = publishing(plain("web"), number, "");
+        spec.endpoint.ports[0].addresses = [address.into()].into();
+        spec
+    };
+    let addresses = |world: &World, id| {
+        let service = world.state.get::<Service>(id).unwrap();
+        service.spec.endpoint.ports[0].addresses.len()
+    };
+    let mut world = cluster();
+    let id = world.run(on([100, 64, 0, 1], 80));
+    world.run(publishing(plain("web"), 80, ""));
+    assert_eq!(addresses(&world, id), 1);
+    world.remove(id);
+    let id = world.run(publishing(plain("web"), 80, ""));
+    assert_eq!(addresses(&world, id), 1);
+    world.run(on([0, 0, 0, 0], 80));
+    assert_eq!(addresses(&world, id), 0);
 }
