@@ -10,6 +10,9 @@ use crate::cluster::{DataSpec, NetworkSpec, ServiceSpec};
 /// The label with the name of an object's stack, as `docker stack` sets it.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
+/// The label of a task with the service whose network namespace it shares.
+pub const NETWORK_OF_LABEL: &str = model::spec::ServiceSpec::NETWORK_OF;
+
 /// The label of a task with its fixed addresses.
 pub const ADDRESSES_LABEL: &str = model::spec::ServiceSpec::ADDRESSES;
 /// The label of a service whose file was written for Compose.

@@ -50,6 +50,7 @@ mod runs;
 mod saved_specs;
 mod schedule;
 mod scheduler;
+mod shared_network;
 mod state;
 mod takeover;
 mod template;

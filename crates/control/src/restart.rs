@@ -17,6 +17,7 @@ use crate::draft::Draft;
 use crate::new_tasks::{NewTasks, takes_task};
 use crate::object::{Kind, Node, NodeState, Service, Slot, Task, TaskState};
 use crate::replacement::{is_preceded, stops_first};
+use crate::shared_network::has_lost_provider;
 use crate::time::Time;
 
 /// How long a new task waits for the end of the old one, which may be longer for its grace period: see [`ending_since`].
@@ -148,8 +149,11 @@ fn concerned(draft: &Draft) -> BTreeMap<Id, BTreeSet<Slot>> {
     let tasks = tasks.filter_map(|id| draft.get::<Task>(id));
     let nodes = draft.changed(Kind::Node).into_iter();
     let on_nodes = nodes.flat_map(|node| draft.tasks_on(node));
+    let ending = tasks.clone().filter(|task| !task.is_wanted() || task.status.state.has_ended());
+    let beside = BTreeSet::from_iter(ending.filter_map(|task| task.node)).into_iter();
+    let guests = beside.flat_map(|node| draft.tasks_on(node)).filter(|task| task.network_of.is_some());
     let mut slots: BTreeMap<Id, BTreeSet<Slot>> = BTreeMap::new();
-    for task in tasks.chain(on_nodes) {
+    for task in tasks.chain(on_nodes).chain(guests) {
         let has_rival = || {
             let mut others = draft.tasks_in(task.service, task.slot);
             others.any(|it| it.id != task.id && it.is_wanted())
@@ -162,7 +166,7 @@ fn concerned(draft: &Draft) -> BTreeMap<Id, BTreeSet<Slot>> {
     slots
 }
 
-/// Whether a task has ended, or its node is down or drained. A stranded task is not lost yet, and one whose volume has
+/// Whether a task has ended, has lost the network that it shares, or its node is down or drained. A stranded task is not lost yet, and one whose volume has
 /// an owner leaves a drained node with that volume. A scheduled run is not interrupted.
 fn is_lost(draft: &Draft, task: &Task) -> bool {
     let keeps = |id| {
@@ -175,6 +179,7 @@ fn is_lost(draft: &Draft, task: &Task) -> bool {
         })
     };
     task.status.state.has_ended()
+        || has_lost_provider(draft, task) && !draft.is_stranded(task)
         || task
             .node
             .is_some_and(|node| !keeps(node) && !draft.is_stranded(task))
@@ -232,7 +237,7 @@ fn end_lost(draft: &mut Draft, service: &Service, slot: Slot) -> Next {
         Slot::Number(_) | Slot::Attachment | Slot::Container => true,
         Slot::Node(id) => draft.get(id).is_some_and(|node| takes_task(node, service)),
     };
-    if !has_next && has_node && is_followed(service, last, &tasks) {
+    if !has_next && has_node && (is_followed(service, last, &tasks) || has_lost_provider(draft, last) && !service.spec.mode.is_job()) {
         Next::Now
     } else {
         Next::None

@@ -25,6 +25,7 @@ use crate::draft::Draft;
 use crate::object::{
     Kind, Node, NodeState, Service, Task, TaskState, TaskStatus, Volume, is_placed, is_wanted,
 };
+use crate::shared_network::{self, Guests};
 use crate::state::State;
 use crate::volumes::claim::{Claim, claims, data_mounts};
 use crate::volumes::{self, ties};
@@ -37,6 +38,8 @@ use ranking::Ranking;
 pub(crate) struct Scheduler {
     /// Tasks for which there was no node, or whose node is not committed yet.
     waiting: BTreeSet<Id>,
+    /// Those of them that share the network of another task.
+    waiting_guests: BTreeSet<Id>,
     failures: Failures,
     nodes: NodeSet,
     /// Tasks that wait for host ports of their own.
@@ -58,17 +61,24 @@ impl Scheduler {
     fn place_all(&mut self, draft: &mut Draft, due: Vec<Arc<Task>>) {
         let mut groups: BTreeMap<_, Vec<Arc<Task>>> = BTreeMap::new();
         let mut predecessors = predecessors::Predecessors::default();
+        let guests = Guests::of(draft);
         for task in due {
             if let Some(reason) = predecessors
                 .reason_to_wait(draft, &task)
                 .or_else(|| crate::backups::awaited_restore(draft, &task))
                 .map(str::to_owned)
                 .or_else(|| ties::reason_to_wait(draft, &task))
+                .or_else(|| shared_network::reason_to_wait(draft, &task))
             {
                 refuse(draft, &task, &reason);
                 continue;
             }
-            let task = ties::constrained(draft, &task).map_or(task, Arc::new);
+            if let Some(provider) = shared_network::running_provider(draft, &task).map(|provider| provider.id)
+                && task.network_of != Some(provider)
+            {
+                draft.change(task.id, |task: &mut Task| task.network_of = Some(provider));
+            }
+            let task = guests.constrained(draft, &task).map_or(task, Arc::new);
             // Tasks with a fixed node come first.
             let key = (
                 task.node.is_none(),
@@ -112,20 +122,24 @@ impl Scheduler {
         let mut has_room = [Kind::Node, Kind::Volume, Kind::NodeData, Kind::Takeover]
             .into_iter()
             .any(has_changed);
-        let mut new = BTreeSet::new();
+        let (mut new, mut has_started) = (BTreeSet::new(), false);
         for id in draft.changed(Kind::Task) {
             let task = draft.get::<Task>(id);
             if task.is_some_and(|task| is_waiting(task)) {
                 new.insert(id);
+                self.waiting_guests.extend(task.and_then(|task| task.spec.network_provider()).map(|_| id));
                 continue;
             }
             self.waiting.remove(&id);
+            self.waiting_guests.remove(&id);
+            has_started |= task.is_some_and(|task| task.status.state == TaskState::Running);
             has_room |= task.is_none_or(|task| !is_wanted(task) || task.status.state.has_ended());
             if let Some(task) = task {
                 self.failures.note(task);
             }
         }
         self.failures.forget(draft.time());
+        new.extend(self.waiting_guests.iter().filter(|_| has_started));
         self.waiting.extend(&new);
         let due = if has_room { &self.waiting } else { &new };
         let tasks = due.iter().filter_map(|id| draft.get(*id));
@@ -323,7 +337,8 @@ pub(crate) fn node_for_all(
     is_allowed: impl Fn(Id) -> bool,
     arriving: &[(Id, Task)],
 ) -> Result<Id, String> {
-    let constrained = |task: &Task| ties::constrained(state, task).unwrap_or_else(|| task.clone());
+    let guests = Guests::of(state);
+    let constrained = |task: &Task| guests.constrained(state, task).unwrap_or_else(|| task.clone());
     let tasks = Vec::from_iter(tasks.iter().map(constrained));
     let mut hosts = NodeSet::of(state);
     let mut reasons = BTreeSet::new();

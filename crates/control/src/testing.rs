@@ -228,6 +228,7 @@ pub(crate) fn task(number: u128, service: &Service, slot: u64) -> Task {
         update: None,
         node: None,
         attachments: Vec::new(),
+network_of: None,
         desired: TaskState::Running,
         status: TaskStatus {
             state: TaskState::Pending,

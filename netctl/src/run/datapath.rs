@@ -1,6 +1,7 @@
 //! `netctl vip`, `port`, `flow` and `drop`: the tables and counters of this node's packet path.
 
 use std::io::{self, IsTerminal as _, Write};
+use std::net::{IpAddr, Ipv4Addr};
 
 use api::{Client, NodeApi as _};
 

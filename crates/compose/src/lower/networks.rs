@@ -158,6 +158,7 @@ impl Lowering<'_> {
             "" => {}
             HOST => return Ok(vec![bare(HOST)]),
             BRIDGE | "default" => return Ok(Vec::new()),
+            shared if shared.starts_with("service:") => return Ok(Vec::new()),
             "none" => {
                 return Err(mode.unsupported(
                     "network_mode",
@@ -167,7 +168,7 @@ impl Lowering<'_> {
             _ => {
                 return Err(mode.unsupported(
                     "network_mode",
-                    "each task has its own namespace; share a network",
+                    "containers have no fixed names; use `service:NAME`",
                 ));
             }
         }

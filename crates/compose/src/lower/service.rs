@@ -7,7 +7,7 @@ use api::cluster::{
     EndpointMode, Mode, Placement, Resources, Restart, RestartCondition, ServiceSpec, TaskSpec,
     UpdatePolicy,
 };
-use api::{ADDRESSES_LABEL, COMPOSE_LABEL, SCHEDULE_LABEL};
+use api::{ADDRESSES_LABEL, COMPOSE_LABEL, NETWORK_OF_LABEL, SCHEDULE_LABEL};
 
 use super::{Lowering, check_name};
 use crate::complete::references;
@@ -57,6 +57,18 @@ impl<'a> Uses<'a> {
 }
 
 impl Lowering<'_> {
+    /// The labels of a task for its fixed addresses, and for the service whose network it shares.
+    fn network_labels(&self, node: &Node) -> Result<Vec<(String, String)>> {
+        let mut fixed = Vec::new();
+        for (_, network) in node["networks"].entries() {
+            fixed.extend(super::networks::fixed_addresses(network)?.iter().map(ToString::to_string));
+        }
+        let addresses = (!fixed.is_empty()).then(|| (ADDRESSES_LABEL.to_owned(), fixed.join(",")));
+        let provider = node["network_mode"].as_str().strip_prefix("service:");
+        let provider = provider.map(|key| (NETWORK_OF_LABEL.to_owned(), self.service_name(key)));
+        Ok(addresses.into_iter().chain(provider).collect())
+    }
+
     pub(super) fn service(&mut self, key: &str, node: &Node) -> Result<()> {
         let (name, deploy) = (self.service_name(key), &node["deploy"]);
         check_name(node, "name of the service", &name)?;
@@ -98,16 +110,7 @@ impl Lowering<'_> {
             restart,
             ..self.task(node)?
         };
-        let mut fixed = Vec::new();
-        for (_, network) in node["networks"].entries() {
-            fixed.extend(
-                super::networks::fixed_addresses(network)?
-                    .iter()
-                    .map(ToString::to_string),
-            );
-        }
-        task.labels
-            .extend((!fixed.is_empty()).then(|| (ADDRESSES_LABEL.to_owned(), fixed.join(","))));
+        task.labels.extend(self.network_labels(node)?);
         let mut container = self.container(node, &task.resources)?;
         container.image.clone_from(&image);
         container.mounts = self.mounts((&name, node), mode, &mut task)?;

@@ -67,6 +67,9 @@ codes! {
     SecondWriter "second-writer" Refusal
         "The service would write an owned volume beside a service that is not in the same stack."
         "Set the label `netd.writers=many`.";
+    SharedNetwork "shared-network" Refusal
+        "Two services cannot share a network namespace: each needs a single task, and only the provider has networks, ports and a policy."
+        "Move those settings to the provider, or connect the services by a network.";
     TiedElsewhere "tied-elsewhere" Refusal
         "The constraints exclude the node that has the service's directory."
         "Copy the files, and use `--force-data`.";

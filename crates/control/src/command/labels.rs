@@ -5,7 +5,7 @@ use model::spec::{ServiceSpec, policy};
 use crate::{API_LABEL, ScopeLabel, backups, rebalancer};
 
 /// The labels of services that netd reads. `netd.tags.PORT` is the only family.
-const KNOWN: [&str; 27] = [
+const KNOWN: [&str; 28] = [
     ServiceSpec::ADDRESSES,
     "netd.affinity",
     "netd.algorithm",
@@ -24,6 +24,7 @@ const KNOWN: [&str; 27] = [
     model::steering::Handover::LABEL,
     policy::MODE,
     ServiceSpec::MAIN_PORT,
+    ServiceSpec::NETWORK_OF,
     ServiceSpec::PORTS_FROM,
     ServiceSpec::PREFER,
     ServiceSpec::RATE,

@@ -32,6 +32,9 @@ pub struct Task {
     pub node: Option<Id>,
     /// Attachments to its networks.
     pub attachments: Vec<Attachment>,
+    /// The task in whose network namespace it runs. The scheduler sets it with the node.
+    #[serde(default)]
+    pub network_of: Option<Id>,
     /// Desired state.
     pub desired: TaskState,
     /// Observed state.

@@ -38,7 +38,7 @@ pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: 
     };
     let has_namespace = |task: &&&Task| {
         let state = state(task.id);
-        state >= TaskState::Preparing && !state.has_ended()
+        state >= TaskState::Preparing && !state.has_ended() && task.network_of.is_none()
     };
     let tasks: Vec<&Task> = assignment.tasks().map(AsRef::as_ref).collect();
     let attached = tasks.iter().filter(has_namespace);
@@ -133,6 +133,9 @@ fn own_steering(assignment: &Assignment, task: &Task) -> Option<(String, Service
 
 /// Names of a task's endpoints, one per network.
 pub(super) fn names(assignment: &Assignment, task: &Task) -> Vec<String> {
+    if task.network_of.is_some() {
+        return Vec::new();
+    }
     let name = full_name(assignment, task);
     let homes = homes(assignment, &task.spec.networks).into_iter();
     homes.map(|home| home.call(&name).0).collect()

@@ -30,6 +30,7 @@ pub(super) fn before_change(
         .filter(|finding| finding.is_refusal());
     let mut refusals = Vec::from_iter(found.cloned());
     refusals.extend(unfinished_upgrade(state, &proposal.spec));
+    refusals.extend(super::shared_network::refusal(state, &proposal.spec));
     refusals.extend(forked_data(state, proposal));
     refusals.extend(tied_elsewhere(state, proposal));
     refusals.extend(second_writers(state, proposal, &request.verb));
@@ -53,7 +54,8 @@ pub(super) fn after_change(before: &State, after: &State, proposal: &Proposal) -
 /// Nodes of the release before would ignore these settings, and open a port or a route.
 fn unfinished_upgrade(state: &State, spec: &ServiceSpec) -> Option<Finding> {
     let has_address = spec.endpoint.ports.iter().any(|port| !port.addresses.is_empty());
-    let setting = has_address.then_some("a port on one address").filter(|_| !state.has_format_10())?;
+    let shared = spec.task.network_provider().map(|_| "the network of another service");
+    let setting = has_address.then_some("a port on one address").or(shared).filter(|_| !state.has_format_10())?;
     Some(Code::UnfinishedUpgrade.with(format!(
         "service {} has {setting}, which needs release 0.11.0 on all nodes: finish `netctl cluster upgrade`",
         spec.name

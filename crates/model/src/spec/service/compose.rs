@@ -17,6 +17,8 @@ impl ServiceSpec {
     /// binds on that node, one on each line. A tab and a path may follow a target: its earlier source, if that is the same directory.
     /// Only format 9 stores the label and the constraint, with the value `node`.
     pub const DATA_DIRS: &str = "netd.data-dirs";
+    /// The container's label with [`TaskSpec::network_provider`].
+    pub const NETWORK_OF: &str = "netd.network-of";
     /// The label with [`Self::dependencies`].
     pub const DEPENDS_ON: &str = "netd.depends-on";
 
@@ -81,6 +83,12 @@ fn names_node(constraint: &Constraint) -> bool {
 }
 
 impl TaskSpec {
+    /// The name of the service in whose network namespace the task runs.
+    #[must_use]
+    pub fn network_provider(&self) -> Option<&str> {
+        self.process.labels.get(ServiceSpec::NETWORK_OF).map(String::as_str)
+    }
+
     /// The addresses that the task has in the networks that contain them; `None` if the label is invalid.
     #[must_use]
     pub fn fixed_addresses(&self) -> Option<Vec<IpAddr>> {
