@@ -1,7 +1,8 @@
 //! Packets received from other nodes through the tunnel.
 
 use abi::{
-    Address, DropReason, Endpoint, EndpointKind, Header, HeaderError, NetId, SizeProbe, Verdict, endpoint,
+    Address, DropReason, Endpoint, EndpointKind, Header, HeaderError, NetId, SizeProbe, Verdict,
+    endpoint,
 };
 
 use crate::{

@@ -9,8 +9,8 @@
 use abi::{
     Address, Affinity, AffinityKey, Backend, DropCounter, DropReason, EncryptedNetwork, Endpoint,
     EndpointKey, ErrorCredit, Flow, FlowKey, FragmentKey, FragmentPorts, Header, Iface, Load,
-    Locality, NetId, Netns, Network, Path, Probe, PublishedKey, Quote, Service, ServiceKey, Settings,
-    SocketRole, SocketTranslation, SocketTranslations, Vtep,
+    Locality, NetId, Netns, Network, Path, Probe, PublishedKey, Quote, Service, ServiceKey,
+    Settings, SocketRole, SocketTranslation, SocketTranslations, Vtep,
 };
 use aya_ebpf::{
     bindings::BPF_F_NO_PREALLOC,

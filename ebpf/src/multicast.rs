@@ -147,7 +147,13 @@ fn task(skb: Skb, header: &Header, net: NetId, ifindex: u32) -> Result<u32, Drop
     let Some(endpoint) = recent::endpoint(net, address) else {
         return Ok(0);
     };
-    if policy::refuses(net, endpoint.flags, header, address, header.destination_port) {
+    if policy::refuses(
+        net,
+        endpoint.flags,
+        header,
+        address,
+        header.destination_port,
+    ) {
         return Err(DropReason::Policy);
     }
     Ok(ifindex)

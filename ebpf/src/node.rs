@@ -3,8 +3,8 @@
 //! sockets are translated here: they go to the network's gateway, which acts as their VIP.
 
 use abi::{
-    Address, DropReason, Endpoint, EndpointKind, Header, Iface, NetId, PublishedKey, Service, Verdict, iface, protocol,
-    tcp,
+    Address, DropReason, Endpoint, EndpointKind, Header, Iface, NetId, PublishedKey, Service,
+    Verdict, iface, protocol, tcp,
 };
 
 use crate::{

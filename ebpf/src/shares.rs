@@ -12,7 +12,10 @@ static SHARES: Array<i32, { SharedMap::SLOTS as usize }> = Array::new();
 #[inline(always)]
 pub(crate) fn has_room(map: SharedMap, holder: u32) -> bool {
     let allowance = SHARES.get(map.allowance_slot()).map_or(0, |it| *it);
-    allowance == 0 || SHARES.get(map.counter_slot(holder)).is_some_and(|it| *it < allowance)
+    allowance == 0
+        || SHARES
+            .get(map.counter_slot(holder))
+            .is_some_and(|it| *it < allowance)
 }
 
 /// Counts connections that the holder has added, or removed.

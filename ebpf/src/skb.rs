@@ -11,8 +11,8 @@ use aya_ebpf::{
     bindings::{__sk_buff, BPF_F_PSEUDO_HDR, bpf_adj_room_mode::BPF_ADJ_ROOM_MAC, bpf_sock},
     btf_maps::SkStorage,
     helpers::generated::{
-        bpf_clone_redirect, bpf_sk_fullsock, bpf_sk_storage_get,
-        bpf_csum_update, bpf_l4_csum_replace, bpf_skb_adjust_room, bpf_skb_change_proto, bpf_skb_change_tail,
+        bpf_clone_redirect, bpf_csum_update, bpf_l4_csum_replace, bpf_sk_fullsock,
+        bpf_sk_storage_get, bpf_skb_adjust_room, bpf_skb_change_proto, bpf_skb_change_tail,
         bpf_skb_load_bytes, bpf_skb_pull_data, bpf_skb_store_bytes,
     },
     programs::TcContext,

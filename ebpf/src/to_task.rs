@@ -19,7 +19,9 @@ pub(crate) fn run(skb: Skb, header: &mut Header, parsed: Parsed) -> Result<Verdi
     // SAFETY: the pointer came from the map during this run.
     let iface: &Iface = unsafe { &*iface };
     if header.destination.is_group() {
-        return multicast::is_copy(skb, iface).then_some(Verdict::PASS).ok_or(DropReason::Multicast);
+        return multicast::is_copy(skb, iface)
+            .then_some(Verdict::PASS)
+            .ok_or(DropReason::Multicast);
     }
     if header.destination != iface.v4 && header.destination != iface.v6 {
         return Err(DropReason::NoEndpoint);

@@ -46,8 +46,15 @@ fn asked(socket: &UdpSocket, target: SocketAddr) -> Result<String> {
     for _ in 0..2 {
         let mut buffer = [0; 2048];
         let (count, source) = socket.recv_from(&mut buffer)?;
-        ensure!(source == target && socket.peer_addr()? == target, "an answer from {source}");
-        tasks.push(std::str::from_utf8(&buffer[..count])?.parse::<Answer>()?.task);
+        ensure!(
+            source == target && socket.peer_addr()? == target,
+            "an answer from {source}"
+        );
+        tasks.push(
+            std::str::from_utf8(&buffer[..count])?
+                .parse::<Answer>()?
+                .task,
+        );
     }
     ensure!(tasks[0] == tasks[1], "one socket has reached {tasks:?}");
     Ok(tasks.remove(0))
@@ -77,13 +84,23 @@ fn a_connected_datagram_socket_outlives_its_backend() -> Result<()> {
     }
     let mut lab = demo::up(Spec::new(&Spec::unique_name("endudp"), 3))?;
     let topology = demo::topology(&lab);
-    let echo = topology.service.iter().find(|it| it.name == "echo").context("a service")?;
+    let echo = topology
+        .service
+        .iter()
+        .find(|it| it.name == "echo")
+        .context("a service")?;
     let port = echo.publish.first().context("a published port")?.port;
     let mut sockets = Vec::new();
     for (family, loopback) in Family::BOTH.into_iter().zip(["127.0.0.1", "::1"]) {
-        let (inside, own) = (vip(&topology, "echo", family, ECHO)?, SocketAddr::new(loopback.parse()?, port));
+        let (inside, own) = (
+            vip(&topology, "echo", family, ECHO)?,
+            SocketAddr::new(loopback.parse()?, port),
+        );
         sockets.push((ask(&lab, || connected(inside))?, inside));
-        sockets.push((netns::inside(&lab.namespace("n1"), || connected(own))??, own));
+        sockets.push((
+            netns::inside(&lab.namespace("n1"), || connected(own))??,
+            own,
+        ));
     }
     let web = vip(&topology, "web", Family::V4, 80)?;
     let mut kept = ask(&lab, || Ok(PersistentConnection::connect(web)?))?;
@@ -91,12 +108,17 @@ fn a_connected_datagram_socket_outlives_its_backend() -> Result<()> {
     // Each backend in turn is the only one, on this node and on the others.
     for only in &echo.backends {
         let mut fewer = without_backend(&topology, "web", &server);
-        for other in echo.backends.iter().filter(|it| it.endpoint != only.endpoint) {
+        for other in echo
+            .backends
+            .iter()
+            .filter(|it| it.endpoint != only.endpoint)
+        {
             fewer = without_backend(&fewer, "echo", &other.endpoint);
         }
         lab.apply_topology(&fewer)?;
         for (socket, target) in &sockets {
-            let task = asked(socket, *target).with_context(|| format!("{target} to {}", only.endpoint))?;
+            let task =
+                asked(socket, *target).with_context(|| format!("{target} to {}", only.endpoint))?;
             ensure!(task == only.endpoint, "{task} answers at {target}");
         }
     }

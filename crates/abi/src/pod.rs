@@ -4,10 +4,10 @@
 use crate::{
     Address, Affinity, AffinityKey, AllowedKey, Backend, Correction, DenialCount, DenialKey,
     DropCounter, DropSample, EncryptedNetwork, Endpoint, EndpointKey, Flow, FlowKey, FragmentKey,
-    FragmentPorts, Identity, Iface, Lease, LeaseKey, Load, Locality, Member, MemberKey, NatEntry, NatKey, Neighbour,
-    NetId, Netns, NetnsNetwork, Network, Path, PathProbe, PortRange, PrefixKey, Probe, PublishedKey,
-    RuleKey, Service, ServiceKey, Settings, SocketTranslation, SocketTranslations, Subnet,
-    SubnetKey, TraceRecord, TrafficCount, TrafficKey, Vtep,
+    FragmentPorts, Identity, Iface, Lease, LeaseKey, Load, Locality, Member, MemberKey, NatEntry,
+    NatKey, Neighbour, NetId, Netns, NetnsNetwork, Network, Path, PathProbe, PortRange, PrefixKey,
+    Probe, PublishedKey, RuleKey, Service, ServiceKey, Settings, SocketTranslation,
+    SocketTranslations, Subnet, SubnetKey, TraceRecord, TrafficCount, TrafficKey, Vtep,
 };
 
 macro_rules! pod {

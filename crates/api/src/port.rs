@@ -25,7 +25,7 @@ pub struct PortRuleChange {
     pub rate: Option<String>,
     /// The only addresses of nodes on which the port answers, or `0.0.0.0` for all; empty to keep the present ones.
     #[serde(default)]
-    pub addresses: Vec<std::net::IpAddr>,
+    pub addresses: Vec<IpAddr>,
 }
 
 /// A published port: open on nodes' own addresses.

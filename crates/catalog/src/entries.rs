@@ -234,7 +234,12 @@ fn offers(service: &Service) -> Vec<Offer> {
             && (addresses.is_empty() || addresses.iter().any(|address| !address.is_loopback()))
     });
     let offers = ports.map(|it| Offer {
-        address: it.spec.addresses.iter().copied().find(|address| !address.is_loopback()),
+        address: it
+            .spec
+            .addresses
+            .iter()
+            .copied()
+            .find(|address| !address.is_loopback()),
         published: Some(it.port.get()),
         target: it.spec.target.get(),
         protocol: it.spec.protocol,

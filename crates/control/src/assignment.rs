@@ -48,9 +48,9 @@ impl Assignment {
             }
         }
         if state.has_format_10() && state.get(node).is_some_and(is_manager) {
-            let unserved = state.all::<Service>().filter(|service| {
-                !state.tasks_of(service.id).any(|task| is_serving(task))
-            });
+            let unserved = state
+                .all::<Service>()
+                .filter(|service| !state.tasks_of(service.id).any(|task| is_serving(task)));
             unserved.for_each(|service| all.add(service));
         }
         let had = |it: &Volume| it.superseded.iter().any(|it| it.node == node);
@@ -80,8 +80,15 @@ impl Assignment {
         let serves = |object: &Option<Object>| matches!(object, Some(Object::Task(task)) if is_serving(task));
         let is_service = |object: &Object| matches!(object, Object::Service(_));
         let mut nodes = BTreeSet::new();
-        if serves(&event.before) != serves(&event.after) || event.before.iter().chain(&event.after).any(is_service) {
-            nodes.extend(state.all::<Node>().filter(|node| is_manager(node)).map(|node| node.id));
+        if serves(&event.before) != serves(&event.after)
+            || event.before.iter().chain(&event.after).any(is_service)
+        {
+            nodes.extend(
+                state
+                    .all::<Node>()
+                    .filter(|node| is_manager(node))
+                    .map(|node| node.id),
+            );
         }
         let both = event.before.as_ref().zip(event.after.as_ref());
         if let Some((before @ Object::Task(old), after @ Object::Task(new))) = both
@@ -332,6 +339,9 @@ mod tests {
                 .difference_to(&Assignment::of(&world.state, Id::new(1)))
                 .unwrap(),
         );
-        assert_eq!(keys(&known), [(Kind::Node, Id::new(1)), (Kind::Service, Id::new(10))]);
+        assert_eq!(
+            keys(&known),
+            [(Kind::Node, Id::new(1)), (Kind::Service, Id::new(10))]
+        );
     }
 }

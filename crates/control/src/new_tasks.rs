@@ -51,7 +51,7 @@ impl NewTasks {
                 Slot::Number(_) | Slot::Attachment | Slot::Container => None,
             },
             attachments: Vec::new(),
-network_of: None,
+            network_of: None,
             desired: TaskState::Running,
             status: TaskStatus {
                 since,

@@ -149,9 +149,13 @@ fn concerned(draft: &Draft) -> BTreeMap<Id, BTreeSet<Slot>> {
     let tasks = tasks.filter_map(|id| draft.get::<Task>(id));
     let nodes = draft.changed(Kind::Node).into_iter();
     let on_nodes = nodes.flat_map(|node| draft.tasks_on(node));
-    let ending = tasks.clone().filter(|task| !task.is_wanted() || task.status.state.has_ended());
+    let ending = tasks
+        .clone()
+        .filter(|task| !task.is_wanted() || task.status.state.has_ended());
     let beside = BTreeSet::from_iter(ending.filter_map(|task| task.node)).into_iter();
-    let guests = beside.flat_map(|node| draft.tasks_on(node)).filter(|task| task.network_of.is_some());
+    let guests = beside
+        .flat_map(|node| draft.tasks_on(node))
+        .filter(|task| task.network_of.is_some());
     let mut slots: BTreeMap<Id, BTreeSet<Slot>> = BTreeMap::new();
     for task in tasks.chain(on_nodes).chain(guests) {
         let has_rival = || {
@@ -237,7 +241,11 @@ fn end_lost(draft: &mut Draft, service: &Service, slot: Slot) -> Next {
         Slot::Number(_) | Slot::Attachment | Slot::Container => true,
         Slot::Node(id) => draft.get(id).is_some_and(|node| takes_task(node, service)),
     };
-    if !has_next && has_node && (is_followed(service, last, &tasks) || has_lost_provider(draft, last) && !service.spec.mode.is_job()) {
+    if !has_next
+        && has_node
+        && (is_followed(service, last, &tasks)
+            || has_lost_provider(draft, last) && !service.spec.mode.is_job())
+    {
         Next::Now
     } else {
         Next::None

@@ -73,7 +73,8 @@ impl Scheduler {
                 refuse(draft, &task, &reason);
                 continue;
             }
-            if let Some(provider) = shared_network::running_provider(draft, &task).map(|provider| provider.id)
+            if let Some(provider) =
+                shared_network::running_provider(draft, &task).map(|provider| provider.id)
                 && task.network_of != Some(provider)
             {
                 draft.change(task.id, |task: &mut Task| task.network_of = Some(provider));
@@ -127,7 +128,10 @@ impl Scheduler {
             let task = draft.get::<Task>(id);
             if task.is_some_and(|task| is_waiting(task)) {
                 new.insert(id);
-                self.waiting_guests.extend(task.and_then(|task| task.spec.network_provider()).map(|_| id));
+                self.waiting_guests.extend(
+                    task.and_then(|task| task.spec.network_provider())
+                        .map(|_| id),
+                );
                 continue;
             }
             self.waiting.remove(&id);
@@ -338,7 +342,11 @@ pub(crate) fn node_for_all(
     arriving: &[(Id, Task)],
 ) -> Result<Id, String> {
     let guests = Guests::of(state);
-    let constrained = |task: &Task| guests.constrained(state, task).unwrap_or_else(|| task.clone());
+    let constrained = |task: &Task| {
+        guests
+            .constrained(state, task)
+            .unwrap_or_else(|| task.clone())
+    };
     let tasks = Vec::from_iter(tasks.iter().map(constrained));
     let mut hosts = NodeSet::of(state);
     let mut reasons = BTreeSet::new();

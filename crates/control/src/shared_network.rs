@@ -22,14 +22,19 @@ impl Guests {
         let mut guests = BTreeMap::<String, Vec<_>>::new();
         for service in state.all::<Service>() {
             if let Some(provider) = service.spec.task.network_provider() {
-                guests.entry(provider.to_ascii_lowercase()).or_default().push(service.clone());
+                guests
+                    .entry(provider.to_ascii_lowercase())
+                    .or_default()
+                    .push(service.clone());
             }
         }
         Self(guests)
     }
 
     pub(crate) fn get(&self, provider: &str) -> &[Arc<Service>] {
-        self.0.get(&provider.to_ascii_lowercase()).map_or(&[], Vec::as_slice)
+        self.0
+            .get(&provider.to_ascii_lowercase())
+            .map_or(&[], Vec::as_slice)
     }
 
     /// A task as the scheduler has to place it: with the ties of its service, and where the others in its namespace can run.
@@ -37,7 +42,10 @@ impl Guests {
     pub(crate) fn constrained(&self, state: &State, task: &Task) -> Option<Task> {
         let tied = ties::constrained(state, task);
         let mut added = Vec::new();
-        let provider = task.spec.network_provider().and_then(|name| state.named::<Service>(name));
+        let provider = task
+            .spec
+            .network_provider()
+            .and_then(|name| state.named::<Service>(name));
         let host = provider.or_else(|| state.get(task.service));
         if let Some(host) = host.filter(|_| !self.0.is_empty()) {
             let members = self.get(host.spec.name.as_str()).iter().chain([host]);
@@ -51,7 +59,10 @@ impl Guests {
             return tied;
         }
         let mut task = tied.unwrap_or_else(|| task.clone());
-        Arc::make_mut(&mut task.spec).placement.constraints.extend(added);
+        Arc::make_mut(&mut task.spec)
+            .placement
+            .constraints
+            .extend(added);
         Some(task)
     }
 }
@@ -62,7 +73,13 @@ fn needs(state: &State, service: &Service) -> Vec<Constraint> {
     needs.extend(ties::holding(&service.ties, &service.spec).map(|(_, tie)| tie.constraint()));
     for claim in claim::first(service) {
         let volume = state.named::<Volume>(&claim.name);
-        let home = volume.and_then(|volume| volume.moving.as_ref().map(|moving| moving.to).or(volume.owner));
+        let home = volume.and_then(|volume| {
+            volume
+                .moving
+                .as_ref()
+                .map(|moving| moving.to)
+                .or(volume.owner)
+        });
         needs.extend(home.and_then(|node| on_active(state, node)));
     }
     needs
@@ -70,8 +87,14 @@ fn needs(state: &State, service: &Service) -> Vec<Constraint> {
 
 /// The constraint for one node; `None` if that node is drained, so that all leave it.
 fn on_active(state: &State, node: Id) -> Option<Constraint> {
-    state.get::<Node>(node).filter(|node| node.spec.availability != Availability::Drain)?;
-    Some(Constraint { key: "node.id".to_owned(), operator: Operator::Equal, value: node.to_string() })
+    state
+        .get::<Node>(node)
+        .filter(|node| node.spec.availability != Availability::Drain)?;
+    Some(Constraint {
+        key: "node.id".to_owned(),
+        operator: Operator::Equal,
+        value: node.to_string(),
+    })
 }
 
 /// The task in whose namespace the task of a guest can start now.
@@ -87,11 +110,18 @@ pub(crate) fn reason_to_wait(state: &State, guest: &Task) -> Option<String> {
     let name = guest.spec.network_provider()?;
     let node = running_provider(state, guest).and_then(|provider| provider.node);
     let is_missing = node.and_then(|node| on_active(state, node)).is_none();
-    is_missing.then(|| format!("waiting for a running task of service {name}, whose network it shares"))
+    is_missing
+        .then(|| format!("waiting for a running task of service {name}, whose network it shares"))
 }
 
 /// Whether the task in whose namespace a task runs has ended, or is to end.
 pub(crate) fn has_lost_provider(state: &State, guest: &Task) -> bool {
-    let is_gone = |id| state.get::<Task>(id).is_none_or(|provider| !provider.is_wanted() || provider.status.state.has_ended());
-    guest.node.is_some() && guest.status.state != TaskState::Complete && guest.network_of.is_some_and(is_gone)
+    let is_gone = |id| {
+        state
+            .get::<Task>(id)
+            .is_none_or(|provider| !provider.is_wanted() || provider.status.state.has_ended())
+    };
+    guest.node.is_some()
+        && guest.status.state != TaskState::Complete
+        && guest.network_of.is_some_and(is_gone)
 }

@@ -210,7 +210,7 @@ pub(crate) fn port(number: i64) -> PublishSpec {
         from: Sources::default(),
         rate: None,
         is_within_labels: false,
-addresses: [].into(),
+        addresses: [].into(),
     }
 }
 
@@ -228,7 +228,7 @@ pub(crate) fn task(number: u128, service: &Service, slot: u64) -> Task {
         update: None,
         node: None,
         attachments: Vec::new(),
-network_of: None,
+        network_of: None,
         desired: TaskState::Running,
         status: TaskStatus {
             state: TaskState::Pending,

@@ -42,7 +42,9 @@ pub(crate) fn surplus<K>(mut claims: Vec<Claim<K>>, capacity: usize) -> Vec<Clai
     for claim in claims {
         holders.entry(claim.holder).or_default().push(claim);
     }
-    let size = |(holder, own): (&u32, &Vec<Claim<K>>)| (own.iter().map(|it| it.entries).sum::<usize>(), *holder);
+    let size = |(holder, own): (&u32, &Vec<Claim<K>>)| {
+        (own.iter().map(|it| it.entries).sum::<usize>(), *holder)
+    };
     let mut sizes = BinaryHeap::from_iter(holders.iter().map(size));
     let mut used: usize = sizes.iter().map(|(size, _)| size).sum();
     while used > capacity - capacity / 16
@@ -62,7 +64,13 @@ mod tests {
 
     #[test]
     fn the_largest_holder_gives_up_its_least_valuable_connections() {
-        let claim = |(key, holder, worth, last_ns)| Claim { key, holder, entries: 16, worth, last_ns };
+        let claim = |(key, holder, worth, last_ns)| Claim {
+            key,
+            holder,
+            entries: 16,
+            worth,
+            last_ns,
+        };
         let claims = [
             ("small holder's datagrams", 1, Worth::Datagrams, 0),
             ("small holder's abandoned", 1, Worth::Abandoned, 9),

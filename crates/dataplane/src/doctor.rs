@@ -180,10 +180,18 @@ impl CheckInput {
 
 impl CheckInput {
     /// Adds the sizes of the paths, and the tasks of the present state: they come and go.
-    pub(crate) fn completed(&self, bpffs: PathBuf, desired: Option<&Desired>, maps: &Maps, path_mtus: BTreeMap<IpAddr, u32>) -> Self {
+    pub(crate) fn completed(
+        &self,
+        bpffs: PathBuf,
+        desired: Option<&Desired>,
+        maps: &Maps,
+        path_mtus: BTreeMap<IpAddr, u32>,
+    ) -> Self {
         let targets = desired
             .zip(self.underlay.as_ref())
-            .map(|(desired, underlay)| tunnel::targets(desired, OverlayMtu::of(desired, underlay), &path_mtus));
+            .map(|(desired, underlay)| {
+                tunnel::targets(desired, OverlayMtu::of(desired, underlay), &path_mtus)
+            });
         Self {
             bpffs,
             targets: targets.unwrap_or_default(),

@@ -333,7 +333,9 @@ pub fn reaches_any(nodes: &[IpAddr]) -> io::Result<bool> {
 /// When the pings cannot be sent.
 pub fn answering(addresses: &[IpAddr]) -> io::Result<Vec<IpAddr>> {
     let (v4, v6): (Vec<_>, Vec<_>) = addresses.iter().partition(|it| it.is_ipv4());
-    let answers = ping::ping(&v4, 0)?.into_iter().chain(ping::ping(&v6, 0)?);
+    let answers = ping::ping(&v4, |_| 0)?
+        .into_iter()
+        .chain(ping::ping(&v6, |_| 0)?);
     Ok(answers
         .filter(|(_, it)| it.small || it.full)
         .map(|it| it.0)

@@ -61,13 +61,22 @@ impl Memberships {
     pub(crate) fn list(&self, desired: &Desired, net: NetId, numbers: &Numbers<'_>) -> Lists {
         let interface = |name: LinkName| numbers.interfaces.get(&name).copied();
         if net == NetId::GATEWAY {
-            let bridged = desired.gateways.iter().filter(|(_, it)| it.bridge.is_some());
-            let members = BTreeSet::from_iter(bridged.filter_map(|(path, _)| interface(numbers.names.gateway(path))));
+            let bridged = desired
+                .gateways
+                .iter()
+                .filter(|(_, it)| it.bridge.is_some());
+            let members = BTreeSet::from_iter(
+                bridged.filter_map(|(path, _)| interface(numbers.names.gateway(path))),
+            );
             return linked(net, &members, members.len());
         }
         let is_local = |place: &Location| matches!(place, Location::Attachment(_));
         // Attachments are the first places in their order.
-        let Some(places) = self.places.get(&net).filter(|it| it.keys().next().is_some_and(is_local)) else {
+        let Some(places) = self
+            .places
+            .get(&net)
+            .filter(|it| it.keys().next().is_some_and(is_local))
+        else {
             return Lists::new();
         };
         let member = |place: &Location| match place {
@@ -75,7 +84,10 @@ impl Memberships {
             Location::Node(node) => Some(Member::NODE | numbers.nodes.get(node)?),
             Location::Gateway(_) => None,
         };
-        let families = desired.networks.get(&net).map_or(1, |it| it.subnets.len().max(1));
+        let families = desired
+            .networks
+            .get(&net)
+            .map_or(1, |it| it.subnets.len().max(1));
         let tasks = places.values().sum::<usize>() / families;
         linked(net, &places.keys().filter_map(member).collect(), tasks)
     }
@@ -87,9 +99,16 @@ fn linked(net: NetId, members: &BTreeSet<u32>, tasks: usize) -> Lists {
     }
     let rate = Member::COPIES_PER_SECOND / u32::try_from(tasks).unwrap_or(u32::MAX).max(1);
     let all = || members.iter().copied();
-    let pairs = [Member::HEAD].into_iter().chain(all()).zip(all().chain([Member::HEAD]));
+    let pairs = [Member::HEAD]
+        .into_iter()
+        .chain(all())
+        .zip(all().chain([Member::HEAD]));
     let entry = |(member, next)| {
-        let rate = if member == Member::HEAD { rate.max(1) } else { 0 };
+        let rate = if member == Member::HEAD {
+            rate.max(1)
+        } else {
+            0
+        };
         (MemberKey { net, member }, Member { next, rate })
     };
     pairs.map(entry).collect()
@@ -108,7 +127,10 @@ mod tests {
             names: &names,
             nodes: [(n2, 1), (n3, 2)].into(),
         };
-        let (mut desired, mut memberships) = (Desired::empty([192, 0, 2, 1].into()), Memberships::default());
+        let (mut desired, mut memberships) = (
+            Desired::empty([192, 0, 2, 1].into()),
+            Memberships::default(),
+        );
         let mut place = |host: u8, location: Option<Location>| {
             let key = (net, IpAddr::from([10, 0, 0, host]));
             match location {
@@ -121,7 +143,10 @@ mod tests {
         };
         assert_eq!(place(1, Some(Location::Node(n3))), [0; 0]);
         let with_n3 = [40, Member::NODE | 2, Member::HEAD];
-        assert_eq!(place(2, Some(Location::Attachment("web".to_owned()))), with_n3);
+        assert_eq!(
+            place(2, Some(Location::Attachment("web".to_owned()))),
+            with_n3
+        );
         assert_eq!(place(3, Some(Location::Node(n3))), with_n3);
         assert_eq!(place(1, None), with_n3);
         assert_eq!(place(3, None), [40, Member::HEAD]);

@@ -125,7 +125,8 @@ impl PortClaims {
 fn overlap(published: IpAddr, bound: IpAddr) -> bool {
     // A socket bound to `::` usually accepts IPv4 as well.
     let takes_both = bound.is_ipv6() && bound.is_unspecified();
-    let any = published.is_unspecified() && !abi::Address::from(bound).is_other_loopback() || bound.is_unspecified();
+    let any = published.is_unspecified() && !abi::Address::from(bound).is_other_loopback()
+        || bound.is_unspecified();
     (published.is_ipv4() == bound.is_ipv4() || takes_both) && (any || published == bound)
 }
 

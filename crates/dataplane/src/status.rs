@@ -82,7 +82,8 @@ impl Status {
 
     pub(crate) fn renew_capacity_warnings(&mut self) {
         self.problems.retain(|it| it.code != ProblemCode::Capacity);
-        self.problems.extend(self.map_usage.iter().filter_map(MapUsage::warning));
+        self.problems
+            .extend(self.map_usage.iter().filter_map(MapUsage::warning));
     }
 
     pub(crate) fn update(&mut self, desired: &Desired, facts: &Facts, maps: &Maps) {

@@ -316,7 +316,11 @@ impl Simulation<'_> {
             format!("{to}, carrier {carrier}"),
         );
         if let Some(path) = self.tables.path(number).filter(|it| it.mtu != 0) {
-            let inner = if is_encrypted { path.encrypted } else { path.plain };
+            let inner = if is_encrypted {
+                path.encrypted
+            } else {
+                path.plain
+            };
             let size = format!("MTU {}, of which this network has {inner}", path.mtu);
             self.record("paths", number.to_string(), size);
         }

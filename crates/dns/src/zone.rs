@@ -66,12 +66,15 @@ pub(super) struct Offer {
 pub(super) fn picked(service: &Service) -> impl Iterator<Item = &ServiceEndpoint> {
     let is_any_ready = is_any_ready(service);
     let endpoints = service.endpoints.iter();
-    endpoints.filter(move |it| it.weight > 0 && (it.state.takes(is_any_ready) || it.state == BackendState::Starting))
+    endpoints.filter(move |it| {
+        it.weight > 0 && (it.state.takes(is_any_ready) || it.state == BackendState::Starting)
+    })
 }
 
 /// Whether a service has drained a backend, whatever its weight.
 pub(super) fn has_let_go(service: &Service, backend: &ServiceEndpoint) -> bool {
-    !backend.state.takes(is_any_ready(service)) && !matches!(backend.state, BackendState::Ready | BackendState::Starting)
+    !backend.state.takes(is_any_ready(service))
+        && !matches!(backend.state, BackendState::Ready | BackendState::Starting)
 }
 
 fn is_any_ready(service: &Service) -> bool {

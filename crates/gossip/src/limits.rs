@@ -12,9 +12,9 @@ pub const RECORDS: usize = 65_536;
 /// Tables, which is owners.
 pub const TABLES: usize = 8_192;
 
-/// Bytes of a message that travels as a datagram: what an Ethernet frame has room for, less the
+/// Bytes of a message that travels as a datagram: a packet of 1,280 bytes, less the
 /// headers of IP, UDP and memberlist, and the encryption's.
-pub const DATAGRAM: usize = 1_300;
+pub const DATAGRAM: usize = 1_150;
 
 /// Bytes of any message.
 pub const MESSAGE: usize = 1024 * 1024;

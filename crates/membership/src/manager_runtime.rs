@@ -8,7 +8,6 @@ use control::State;
 use control::ca::UnlockKey;
 use raft::{Directory, Fault, Log, Manager, Settings, Unavailable};
 use rpc::LogTransport;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -48,7 +47,7 @@ impl ManagerRuntime {
         id: u64,
     ) -> Result<Self> {
         let record = &node.record;
-        let listener = TcpListener::bind(record.listen).await;
+        let listener = crate::ports::listen(record.listen).await;
         let listener = listener.with_context(|| format!("listen at {}", record.listen))?;
         let settings = settings(dir, node, id);
         let transport = LogTransport::new(node.tls.clone());

@@ -16,6 +16,13 @@ use super::{MembershipError, NodeContext};
 const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// Opens a listener for other nodes. Its connections pass a path of 1,280 bytes on which ICMP is filtered.
+pub(crate) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let listener = TcpListener::bind(address).await?;
+    socket2::SockRef::from(&listener).set_tcp_mss(model::CONTROL_SEGMENT)?;
+    Ok(listener)
+}
+
 /// Checks the port of gossip at the node's address, and that of VXLAN if it is known.
 pub(super) async fn check(
     context: &NodeContext,

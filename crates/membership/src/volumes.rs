@@ -255,7 +255,7 @@ impl Keeper {
                 IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
                 IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
             };
-            match TcpListener::bind((any, context.port)).await {
+            match crate::ports::listen((any, context.port).into()).await {
                 Ok(listener) => self.listener = Some(listener),
                 Err(error) => {
                     let reason =

@@ -9,6 +9,9 @@ use ipnetwork::{IpNetwork, IpNetworkError};
 use crate::Family;
 use crate::subnet::{is_reserved_range, overlap};
 
+/// The largest TCP segment between the daemons of two nodes: it fits a packet of 1,280 bytes in IPv6.
+pub const CONTROL_SEGMENT: u32 = 1220;
+
 /// Maximum number of prefixes. Of more only private ones are kept, widened until they fit: a router knows all others.
 const MAX_PREFIXES: usize = 128;
 /// By how many bits prefixes are widened at a time.

@@ -245,10 +245,20 @@ impl Worker {
 
     fn update_requests(&mut self) {
         let (problems, is_shutting_down) = (self.problems(), self.is_shutting_down());
-        let is_live = |id| self.tasks.get(&id).is_some_and(|known| !known.status.state.has_ended());
+        let is_live = |id| {
+            self.tasks
+                .get(&id)
+                .is_some_and(|known| !known.status.state.has_ended())
+        };
         let guests = self.assignment.tasks().filter(|task| is_live(task.id));
         let providers = BTreeSet::from_iter(guests.filter_map(|task| task.network_of));
-        let stays = |id| is_live(id) && self.assignment.get::<Task>(id).is_some_and(|task| task.is_wanted());
+        let stays = |id| {
+            is_live(id)
+                && self
+                    .assignment
+                    .get::<Task>(id)
+                    .is_some_and(|task| task.is_wanted())
+        };
         for (id, known) in &self.tasks {
             let task = self.assignment.get::<Task>(*id).map(AsRef::as_ref);
             let mut next = request(
@@ -257,7 +267,10 @@ impl Worker {
                 problems.get(id),
             );
             // Guests end first: a VPN that stops gives its namespace the ordinary route back.
-            if task.and_then(|task| task.network_of).is_some_and(|provider| !stays(provider)) {
+            if task
+                .and_then(|task| task.network_of)
+                .is_some_and(|provider| !stays(provider))
+            {
                 next.stop = Some(Stop::default());
             } else if providers.contains(id) {
                 next.stop = known.request.borrow().stop;
@@ -318,7 +331,10 @@ impl Worker {
         if task.slot == Slot::Container && !host.attachments.is_wanted(task.id) {
             request.stop = Some(Stop::default());
         }
-        let network = host.namespace(task.network_of.unwrap_or(task.id)).path().to_owned();
+        let network = host
+            .namespace(task.network_of.unwrap_or(task.id))
+            .path()
+            .to_owned();
         let needs_files = has_process && process.is_none();
         let (addresses, given) = watch::channel(part::addresses(assignment, task));
         let steps = TaskSteps {

@@ -394,7 +394,7 @@ fn assignment(tasks: u128) -> Assignment {
             update: None,
             node: Some(Id::new(7)),
             attachments: Vec::new(),
-network_of: None,
+            network_of: None,
             desired: TaskState::Running,
             status: TaskStatus {
                 state: TaskState::Assigned,

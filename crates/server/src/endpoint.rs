@@ -15,10 +15,15 @@ pub(super) async fn named(agent: &Handle, wanted: &str) -> Result<Endpoint, Refu
     let all = endpoints(agent).await?;
     let is_of_slot = |endpoint: &&Endpoint| {
         let slot = endpoint.name.rsplit_once('.').map(|(slot, _)| slot);
-        endpoint.name.split('.').count() == 3 && slot.is_some_and(|slot| slot.eq_ignore_ascii_case(wanted))
+        endpoint.name.split('.').count() == 3
+            && slot.is_some_and(|slot| slot.eq_ignore_ascii_case(wanted))
     };
     // During an update a slot has two tasks.
-    let of_slot = all.iter().filter(is_of_slot).min_by_key(|endpoint| endpoint.state).cloned();
+    let of_slot = all
+        .iter()
+        .filter(is_of_slot)
+        .min_by_key(|endpoint| endpoint.state)
+        .cloned();
     find(all, wanted).or_else(|refusal| of_slot.ok_or(refusal))
 }
 

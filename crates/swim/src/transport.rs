@@ -30,8 +30,8 @@ mod stream;
 
 pub(crate) use stream::Connection;
 
-/// Maximum size of a datagram on the wire: it fits an underlay of 1,500 bytes with room for a tunnel.
-const MAX_DATAGRAM: usize = 1400;
+/// Maximum size of a datagram on the wire: it fits a path of 1,280 bytes, in IPv6 too.
+const MAX_DATAGRAM: usize = 1232;
 /// Maximum size of memberlist's part of a datagram.
 pub(crate) const MAX_PACKET: usize = MAX_DATAGRAM - OVERHEAD;
 const _: () = assert!(
@@ -121,6 +121,7 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> 
         SocketAddr::V6(_) => TcpSocket::new_v6(),
     }?;
     listener.set_reuseaddr(true)?;
+    socket2::SockRef::from(&listener).set_tcp_mss(model::CONTROL_SEGMENT)?;
     listener.bind(address)?;
     Ok((UdpSocket::from_std(socket)?, listener.listen(1024)?))
 }

@@ -79,7 +79,11 @@ pub(crate) const SERVICE: &str = "service/";
 #[must_use]
 pub fn cut(mut file: Topology) -> BTreeMap<String, Arc<[u8]>> {
     let mut services = std::mem::take(&mut file.services);
-    let starting = Vec::from_iter(services.iter_mut().filter_map(|it| starting::take(&mut it.value)));
+    let starting = Vec::from_iter(
+        services
+            .iter_mut()
+            .filter_map(|it| starting::take(&mut it.value)),
+    );
     let targets = Vec::from_iter(services.iter().filter_map(|it| targets::cut(&it.value)));
     let single = [
         file.ingress.map(Record::Ingress),

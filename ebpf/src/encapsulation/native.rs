@@ -2,8 +2,8 @@
 //! node's IP stack. Uncommon packets are left to the device.
 
 use abi::{
-    Address, Bytes, DropReason, Fragment, Header, MeshDirection, MeshHeader, NetId, Settings, Verdict, Vtep,
-    ethertype, protocol, vtep,
+    Address, Bytes, DropReason, Fragment, Header, MeshDirection, MeshHeader, NetId, Settings,
+    Verdict, Vtep, ethertype, protocol, vtep,
     vxlan::{self, Inner, OVERHEAD_V4, OVERHEAD_V6, Outer, OuterV4, OuterV6},
 };
 use aya_ebpf::{

@@ -1,7 +1,8 @@
 //! A flow table entry and its state transitions.
 
 use abi::{
-    Delivery, Direction, Flow, FlowKey, FlowState, Header, Seen, SharedMap, Side, delivery, protocol, tcp,
+    Delivery, Direction, Flow, FlowKey, FlowState, Header, Seen, SharedMap, Side, delivery,
+    protocol, tcp,
 };
 use aya_ebpf::{bindings::BPF_NOEXIST, helpers::generated::bpf_jiffies64};
 

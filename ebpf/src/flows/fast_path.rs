@@ -106,7 +106,10 @@ fn lookup(
     // Only the entry of the packet's own direction has its delivery.
     let is_own_direction = (key.side == Side::Reverse as u8) == (direction == Direction::Reply);
     let is_tunnelled = matches!(flow.delivery.kind, delivery::TUNNEL | delivery::MESH);
-    if is_own_direction && is_tunnelled && !size::fits_unsegmented(skb, key.net, flow.delivery.target) {
+    if is_own_direction
+        && is_tunnelled
+        && !size::fits_unsegmented(skb, key.net, flow.delivery.target)
+    {
         return FastPath::Slow;
     }
     // SAFETY: as in `Entry::flow`; racing writers may lose a count.

@@ -1,6 +1,8 @@
 //! The first packet of a masqueraded connection: selects the node's address and port.
 
-use abi::{Address, DropReason, Header, NatEntry, NatKey, PublishedKey, SharedMap, Verdict, protocol};
+use abi::{
+    Address, DropReason, Header, NatEntry, NatKey, PublishedKey, SharedMap, Verdict, protocol,
+};
 use aya_ebpf::{
     bindings::{BPF_ANY, BPF_NOEXIST},
     helpers::generated::bpf_get_prandom_u32,
@@ -94,7 +96,11 @@ fn to_host_here(skb: Skb, header: &Header) -> Result<Verdict, DropReason> {
         Some(it) if it.task == skb.ifindex() && !is_syn(header) => {
             _ = track(skb, header, it, false)
         }
-        known if may_open(header) && route::is_forwarding(skb, header) && (known.is_some() || take_share(skb)) => {
+        known
+            if may_open(header)
+                && route::is_forwarding(skb, header)
+                && (known.is_some() || take_share(skb)) =>
+        {
             begin(skb, key, new);
             // The host's own replies need no entry.
             let _ = insert(key, new, BPF_ANY);

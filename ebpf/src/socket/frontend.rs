@@ -78,7 +78,9 @@ pub(super) fn published(header: &Header) -> Option<&'static Service> {
     let service = is_addressed
         .then(|| mesh::published_on(header, header.destination))
         .flatten()
-        .or_else(|| mesh::published_on(header, any).filter(|_| !header.destination.is_other_loopback()))?;
+        .or_else(|| {
+            mesh::published_on(header, any).filter(|_| !header.destination.is_other_loopback())
+        })?;
     let is_own = is_loopback(&header.destination)
         || header.destination == any
         || ADDRESSES.get_ptr(header.destination).is_some();

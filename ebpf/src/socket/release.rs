@@ -1,11 +1,7 @@
 //! The socket release hook.
 
 use abi::{SocketTranslation, SocketTranslations};
-use aya_ebpf::{
-    bindings::bpf_sock,
-    helpers::generated::bpf_sk_storage_get,
-    programs::SockContext,
-};
+use aya_ebpf::{bindings::bpf_sock, helpers::generated::bpf_sk_storage_get, programs::SockContext};
 
 use super::{ALLOW, translation};
 use crate::maps::{CONNECTED, UNCONNECTED};

@@ -13,7 +13,8 @@ fn run(name: &str) -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    run_in_lab(nodes(name, 3)?, name)
+    let lab = name.rsplit('/').next().unwrap_or(name);
+    run_in_lab(nodes(lab, 3)?, name)
 }
 
 /// Runs a script of this directory, and removes the lab.
@@ -65,4 +66,29 @@ fn context_over_ssh_works() -> Result<()> {
 #[test]
 fn machines_are_added_and_upgraded_over_ssh() -> Result<()> {
     run("machines")
+}
+
+#[test]
+fn names_exist_without_tasks_and_before_health() -> Result<()> {
+    run("network/names")
+}
+
+#[test]
+fn ports_and_networks_can_have_one_address() -> Result<()> {
+    run("network/addresses")
+}
+
+#[test]
+fn a_service_shares_the_network_of_another_and_moves_with_it() -> Result<()> {
+    run("network/shared")
+}
+
+#[test]
+fn multicast_and_broadcast_stay_within_a_network() -> Result<()> {
+    run("network/multicast")
+}
+
+#[test]
+fn paths_of_any_size_carry_streams_and_datagrams() -> Result<()> {
+    run("network/path-sizes")
 }

@@ -156,7 +156,11 @@ pub(crate) fn change_port(mut publish: Publish, text: &str) -> Result<Publish, S
     let (mut from, mut addresses) = (Vec::new(), Vec::new());
     for (name, value) in fields(text)? {
         match name {
-            "address" => addresses.push(value.parse().map_err(|_| format!("{value} is not an IP address"))?),
+            "address" => addresses.push(
+                value
+                    .parse()
+                    .map_err(|_| format!("{value} is not an IP address"))?,
+            ),
             "published" => publish.port = Some(number(value)?).filter(|it| *it != 0),
             "target" => publish.target = number(value)?,
             "protocol" => publish.protocol = read_protocol(value)?,

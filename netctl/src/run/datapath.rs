@@ -42,7 +42,11 @@ pub(super) async fn ports(
             return change_port_rule(client, port, (from, rate, Vec::new()), out).await;
         }
         PortVerb::Open { port } => {
-            let lifted = (vec!["any".to_owned()], Some("none".to_owned()), vec![Ipv4Addr::UNSPECIFIED.into()]);
+            let lifted = (
+                vec!["any".to_owned()],
+                Some("none".to_owned()),
+                vec![Ipv4Addr::UNSPECIFIED.into()],
+            );
             return change_port_rule(client, port, lifted, out).await;
         }
     };
@@ -62,7 +66,7 @@ async fn change_port_rule(
         protocol,
         from,
         rate,
- addresses,
+        addresses,
     };
     let accepted = client.change_port_rule(&change).await?;
     print::warn(&accepted.warnings);

@@ -27,6 +27,7 @@ use self::audit::{AuditReport, Cause};
 use super::answer::DataplaneView;
 use super::denials::DenialLog;
 use super::floating::Wanted;
+use super::outbound::OutboundAddresses;
 use super::peers::{MergeOutcome, Peers};
 use super::policies::Policies;
 use super::saved::Saved;
@@ -66,7 +67,7 @@ pub(super) struct NodeAgent {
     /// Latest desired state from the managers, including peer discovery.
     desired_state: DesiredState,
     policies: Policies,
-    outbound: super::outbound::OutboundAddresses,
+    outbound: OutboundAddresses,
     edge: Saved<Edge>,
     floating: watch::Sender<Wanted>,
     /// Stored, since forwarding has to go on before gossip has the claims again.
@@ -151,6 +152,7 @@ impl NodeAgent {
             audit: Audit::default(),
         };
         let policies = Policies::load(&config.state_dir);
+        let outbound = OutboundAddresses::load(&config.state_dir);
         let observer = Observer {
             tasks: policies.resolving(),
             reports,
@@ -190,6 +192,7 @@ impl NodeAgent {
             ),
             host_name: config.node.clone(),
             policies,
+            outbound,
             config,
             since,
             dataplane: None,

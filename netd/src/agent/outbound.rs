@@ -35,8 +35,15 @@ impl OutboundAddresses {
     pub(super) fn by_gateway_address(&self, desired: &Desired) -> BTreeMap<IpAddr, IpAddr> {
         let mut pairs = BTreeMap::new();
         for (namespace, stated) in self.0.get() {
-            for own in desired.gateways.get(namespace).iter().flat_map(|gateway| &gateway.addresses) {
-                let outbound = stated.iter().find(|address| address.is_ipv4() == own.is_ipv4());
+            for own in desired
+                .gateways
+                .get(namespace)
+                .iter()
+                .flat_map(|gateway| &gateway.addresses)
+            {
+                let outbound = stated
+                    .iter()
+                    .find(|address| address.is_ipv4() == own.is_ipv4());
                 pairs.extend(outbound.map(|outbound| (*own, *outbound)));
             }
         }

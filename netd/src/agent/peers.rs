@@ -193,7 +193,9 @@ impl Peers {
 
     /// Puts another version of the file into the place of the last. The backends that it lacks begin to drain.
     fn replace(&mut self, next: Own) {
-        let asking = self.pending_drains.note(&self.wanted.records, &next.records);
+        let asking = self
+            .pending_drains
+            .note(&self.wanted.records, &next.records);
         self.asking.extend(asking);
         self.wanted = next;
         self.compose();

@@ -177,6 +177,6 @@ fn port(clients: &str) -> PublishSpec {
         returns: Returns::Via,
         from: clients.parse().unwrap(),
         is_within_labels: false,
-addresses: [].into(),
+        addresses: [].into(),
     }
 }

@@ -175,7 +175,7 @@ impl World {
                 returns: Returns::Via,
                 from: model::Sources::default(),
                 is_within_labels: false,
-addresses: [].into(),
+                addresses: [].into(),
             },
         };
         web.endpoint.ports = ports.iter().map(published).collect();
@@ -269,6 +269,7 @@ fn task(number: u8) -> Task {
             network: BACK,
             addresses: vec!["fd00::1".parse().unwrap(), [10, 0, 1, number].into()],
         }],
+        network_of: None,
         desired: TaskState::Running,
         status: TaskStatus {
             state: TaskState::Running,

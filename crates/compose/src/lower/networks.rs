@@ -128,7 +128,10 @@ impl Lowering<'_> {
                     continue;
                 }
                 // Managers check the policy and the outbound addresses, and refuse misspelt options of the policy.
-                _ if key == NetworkSpec::ICC || key.starts_with("netd.") || key.starts_with("com.docker.network.host_ipv") => {
+                _ if key == NetworkSpec::ICC
+                    || key.starts_with("netd.")
+                    || key.starts_with("com.docker.network.host_ipv") =>
+                {
                     spec.driver_options
                         .insert(key.to_owned(), value.as_str().to_owned());
                     continue;

@@ -33,7 +33,9 @@ impl Lowering<'_> {
             match place.and_then(|it| ports.get_mut(it)) {
                 None => ports.push(port),
                 // One line for each address.
-                Some(earlier) if is_same_port(earlier, &port) => earlier.addresses.extend(port.addresses),
+                Some(earlier) if is_same_port(earlier, &port) => {
+                    earlier.addresses.extend(port.addresses)
+                }
                 Some(_) => return Err(clash(item, "port", item["published"].as_str())),
             }
         }
@@ -66,7 +68,9 @@ impl Lowering<'_> {
             affinity: 0,
             direct_return: false,
             from: Vec::new(),
-            addresses: vec![address.map_or(Ipv4Addr::UNSPECIFIED.into(), |stated| stated.to_canonical())],
+            addresses: vec![
+                address.map_or(Ipv4Addr::UNSPECIFIED.into(), |stated| stated.to_canonical()),
+            ],
             rate: None,
         })
     }
@@ -76,12 +80,18 @@ impl Lowering<'_> {
 fn is_same_port(earlier: &Publish, later: &Publish) -> bool {
     let is_on_all = |port: &Publish| port.addresses.iter().any(IpAddr::is_unspecified);
     let addresses = earlier.addresses.clone();
-    is_on_all(earlier) == is_on_all(later) && *earlier == Publish { addresses, ..later.clone() }
+    is_on_all(earlier) == is_on_all(later)
+        && *earlier
+            == Publish {
+                addresses,
+                ..later.clone()
+            }
 }
 
 /// A port on localhost alone becomes an allowlist, which holds for both families. One on all addresses states nothing.
 fn settle_addresses(port: &mut Publish) {
-    let is_localhost = |address: &IpAddr| *address == Ipv4Addr::LOCALHOST || *address == Ipv6Addr::LOCALHOST;
+    let is_localhost =
+        |address: &IpAddr| *address == Ipv4Addr::LOCALHOST || *address == Ipv6Addr::LOCALHOST;
     if port.addresses.iter().all(is_localhost) {
         port.from = vec![LOOPBACK.to_owned()];
         port.addresses.clear();

@@ -61,7 +61,11 @@ impl Lowering<'_> {
     fn network_labels(&self, node: &Node) -> Result<Vec<(String, String)>> {
         let mut fixed = Vec::new();
         for (_, network) in node["networks"].entries() {
-            fixed.extend(super::networks::fixed_addresses(network)?.iter().map(ToString::to_string));
+            fixed.extend(
+                super::networks::fixed_addresses(network)?
+                    .iter()
+                    .map(ToString::to_string),
+            );
         }
         let addresses = (!fixed.is_empty()).then(|| (ADDRESSES_LABEL.to_owned(), fixed.join(",")));
         let provider = node["network_mode"].as_str().strip_prefix("service:");

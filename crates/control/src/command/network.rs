@@ -313,7 +313,7 @@ fn put_attachment(
         update: None,
         node: Some(node),
         attachments: Vec::new(),
-network_of: None,
+        network_of: None,
         desired: TaskState::Running,
         status: TaskStatus {
             since: draft.time(),

@@ -40,7 +40,7 @@ impl Limits {
         Self {
             from: port.from.clone(),
             rate: port.rate,
- addresses: port.addresses.clone(),
+            addresses: port.addresses.clone(),
         }
     }
 
@@ -61,7 +61,11 @@ impl Limits {
             addresses if addresses.iter().any(IpAddr::is_unspecified) => BTreeSet::new(),
             addresses => addresses.clone(),
         };
-        Self { from, rate, addresses }
+        Self {
+            from,
+            rate,
+            addresses,
+        }
     }
 }
 
@@ -110,7 +114,14 @@ pub fn port_rules(state: &State) -> BTreeMap<Number, (Limits, Option<&Service>)>
         format9::port_rules(state).filter_map(|port| Some((number(port)?, Limits::of(port))));
     let idle = state.all::<PortRule>().map(|rule| {
         let (from, rate, addresses) = (rule.from.clone(), rule.rate, rule.addresses.clone());
-        ((rule.port, rule.protocol), Limits { from, rate, addresses })
+        (
+            (rule.port, rule.protocol),
+            Limits {
+                from,
+                rate,
+                addresses,
+            },
+        )
     });
     let idle = earlier.chain(idle);
     let mut rules = BTreeMap::from_iter(idle.map(|(number, limits)| (number, (limits, None))));
@@ -182,11 +193,21 @@ pub(super) fn guard_targets(
     earlier: &mut ServiceSpec,
     has_new_policy: bool,
 ) {
-    for port in earlier.endpoint.ports.iter_mut().filter(|port| port.addresses.is_empty()) {
+    for port in earlier
+        .endpoint
+        .ports
+        .iter_mut()
+        .filter(|port| port.addresses.is_empty())
+    {
         let ports = present.endpoint.ports.iter();
-        let ways = ports.filter(|other| (other.target, other.protocol) == (port.target, port.protocol));
+        let ways =
+            ports.filter(|other| (other.target, other.protocol) == (port.target, port.protocol));
         // An empty set comes first.
-        port.addresses = ways.map(|way| &way.addresses).min().cloned().unwrap_or_default();
+        port.addresses = ways
+            .map(|way| &way.addresses)
+            .min()
+            .cloned()
+            .unwrap_or_default();
     }
     if earlier.has_default_clients() {
         return;
@@ -250,7 +271,7 @@ pub(crate) fn store(draft: &mut Draft, number: Number, limits: Limits) {
             protocol: number.1,
             from: limits.from,
             rate: limits.rate,
- addresses: limits.addresses,
+            addresses: limits.addresses,
         };
         draft.put(rule);
     }

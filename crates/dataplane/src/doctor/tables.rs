@@ -11,7 +11,11 @@ use crate::tables::{FrontendKey, MapUsage, TableLocation, Tables};
 
 /// Effect of a full map, and the remedy.
 const WHEN_FULL: [(&str, &str, &str); 14] = [
-    ("flows", DISPLACED, "a larger `flow_capacity`, and a restart of netd"),
+    (
+        "flows",
+        DISPLACED,
+        "a larger `flow_capacity`, and a restart of netd",
+    ),
     ("masqueraded", DISPLACED, "`masquerade = \"nftables\"`"),
     ("endpoints", REFUSED, SMALLER),
     ("services", REFUSED, SMALLER),
@@ -48,9 +52,16 @@ impl MapUsage {
 
     /// Usage of the maps that traffic fills and that do not evict by themselves.
     pub(crate) fn of_connections(maps: &Maps, masqueraded: usize) -> Result<Vec<Self>, TableError> {
-        let flows = Self::new("flows", maps.flows.count(|_, _| true)?, maps.flows.capacity());
+        let flows = Self::new(
+            "flows",
+            maps.flows.count(|_, _| true)?,
+            maps.flows.capacity(),
+        );
         let masqueraded = Self::new("masqueraded", masqueraded, maps.masqueraded.capacity());
-        Ok([flows, masqueraded].into_iter().filter(|it| it.capacity > 1).collect())
+        Ok([flows, masqueraded]
+            .into_iter()
+            .filter(|it| it.capacity > 1)
+            .collect())
     }
 
     /// The effect of a full map, and the remedy.

@@ -22,7 +22,11 @@ const ASKED: usize = 3;
 const AT_ONCE: usize = 64;
 
 /// Selects tasks to ping, with a source address in the same network: a local task's or this node's.
-pub(super) fn targets(desired: &Desired, mtu: OverlayMtu, path_mtus: &BTreeMap<IpAddr, u32>) -> Vec<PingTarget> {
+pub(super) fn targets(
+    desired: &Desired,
+    mtu: OverlayMtu,
+    path_mtus: &BTreeMap<IpAddr, u32>,
+) -> Vec<PingTarget> {
     let mut own: BTreeMap<(NetId, bool), (IpAddr, Option<PathBuf>)> = BTreeMap::new();
     for ((net, address), endpoint) in &desired.endpoints {
         if let Location::Attachment(name) = &endpoint.location
@@ -51,7 +55,9 @@ pub(super) fn targets(desired: &Desired, mtu: OverlayMtu, path_mtus: &BTreeMap<I
         }
         if let Some((source, namespace)) = own.get(&(*net, address.is_ipv4())) {
             let nodes = &desired.encryption.nodes;
-            let path = path_mtus.get(&node).map_or(mtu, |it| OverlayMtu::within(*it, node));
+            let path = path_mtus
+                .get(&node)
+                .map_or(mtu, |it| OverlayMtu::within(*it, node));
             let inner = [desired.address, node].map(|it| nodes.get(&it).copied());
             let (inner, plain_mtu) = match (desired.encryption.networks.contains_key(net), inner) {
                 (false, _) => (None, mtu.plain.min(path.plain)),

@@ -48,7 +48,8 @@ impl Dataplane {
         }
         self.count_usage(&applied, &staged);
         self.refresh_status(&applied, &edit);
-        self.update_members(&applied.desired, &applied.index, Some(&edit)).ok()?;
+        self.update_members(&applied.desired, &applied.index, Some(&edit))
+            .ok()?;
         self.applied = Some(applied);
         Some(self.conclude(desired, outcome, staged.rejected))
     }

@@ -8,8 +8,8 @@ use super::Dataplane;
 use crate::desired::Desired;
 use crate::edit::Edit;
 use crate::kernel::bpf::TableError;
-use crate::multicast::Numbers;
 use crate::lower::Facts;
+use crate::multicast::Numbers;
 use crate::names::LinkName;
 use crate::{path_sizes, routing};
 
@@ -54,9 +54,16 @@ impl Dataplane {
             self.members = table.entries()?.into_iter().collect();
         }
         if edit.is_none_or(|it| it.has_other_nodes) {
-            changed.extend(self.memberships.networks().chain(self.members.keys().map(|it| it.net)));
+            changed.extend(
+                self.memberships
+                    .networks()
+                    .chain(self.members.keys().map(|it| it.net)),
+            );
         }
-        changed.extend(edit.is_none_or(|it| !it.tasks.is_empty()).then_some(NetId::GATEWAY));
+        changed.extend(
+            edit.is_none_or(|it| !it.tasks.is_empty())
+                .then_some(NetId::GATEWAY),
+        );
         let others = self.status.vteps.range(1..);
         let numbers = Numbers {
             names: &self.names,
@@ -73,7 +80,9 @@ impl Dataplane {
                 }
             }
             let [first, last] = [0, u32::MAX].map(|member| MemberKey { net, member });
-            let gone = self.members.extract_if(first..=last, |key, _| !wanted.contains_key(key));
+            let gone = self
+                .members
+                .extract_if(first..=last, |key, _| !wanted.contains_key(key));
             table.remove_all(&Vec::from_iter(gone.map(|it| it.0)))?;
         }
         Ok(())

@@ -116,7 +116,10 @@ impl Dataplane {
     pub(super) fn make_room(&self) -> Result<(), TableError> {
         let displaced = self.maps.make_room(now_ns())?;
         if displaced > 0 {
-            tracing::warn!(displaced, "the flow map is crowded, so idle flows have given way");
+            tracing::warn!(
+                displaced,
+                "the flow map is crowded, so idle flows have given way"
+            );
         }
         Ok(())
     }
@@ -133,7 +136,10 @@ impl Dataplane {
         self.expiry.spawn_blocking(move || {
             let left = maps.expire_masqueraded(now_ns());
             left.inspect_err(|error| {
-                tracing::warn!(error = model::chain(error), "cannot remove expired masqueraded connections");
+                tracing::warn!(
+                    error = model::chain(error),
+                    "cannot remove expired masqueraded connections"
+                );
             })
             .ok()
         });

@@ -131,18 +131,35 @@ fn masquerading(table: &str, masquerade: &Masquerade) -> Vec<Value> {
     // The first rule that matches counts, so single addresses come first.
     let single = masquerade.outbound.iter().map(|(source, address)| {
         let family = if address.is_ipv4() { "ip" } else { "ip6" };
-        (IpNetwork::from(*source), "snat", json!({"family": family, "addr": address}))
+        (
+            IpNetwork::from(*source),
+            "snat",
+            json!({"family": family, "addr": address}),
+        )
     });
-    let others = masquerade.sources.iter().map(|source| (*source, "masquerade", Value::Null));
+    let others = masquerade
+        .sources
+        .iter()
+        .map(|source| (*source, "masquerade", Value::Null));
     for (source, statement, mut options) in single.chain(others) {
-        let matches = [from(source), interface("oifname", "!=", &masquerade.gateways)];
+        let matches = [
+            from(source),
+            interface("oifname", "!=", &masquerade.gateways),
+        ];
         let ported = json!({"match": {
             "op": "==", "left": {"meta": {"key": "l4proto"}}, "right": {"set": ["tcp", "udp"]},
         }});
-        let without = matches.iter().cloned().chain([json!({statement: options})]).collect();
+        let without = matches
+            .iter()
+            .cloned()
+            .chain([json!({statement: options})])
+            .collect();
         let (first, last) = masquerade.ports;
         options["port"] = json!({"range": [first, last]});
-        let with_ports = matches.into_iter().chain([ported, json!({statement: options})]).collect();
+        let with_ports = matches
+            .into_iter()
+            .chain([ported, json!({statement: options})])
+            .collect();
         commands.push(rule("postrouting", with_ports));
         commands.push(rule("postrouting", without));
     }
@@ -232,8 +249,12 @@ fn read_masquerade(rules: &[&[Value]]) -> Masquerade {
                 plain.extend(source);
             } else if part["snat"].get("port").is_some() {
                 let address = |value: &Value| value.as_str()?.parse::<IpAddr>().ok();
-                let source = expression.iter().find_map(|part| address(&part["match"]["right"]));
-                masquerade.outbound.extend(source.zip(address(&part["snat"]["addr"])));
+                let source = expression
+                    .iter()
+                    .find_map(|part| address(&part["match"]["right"]));
+                masquerade
+                    .outbound
+                    .extend(source.zip(address(&part["snat"]["addr"])));
             } else if part.get("notrack").is_some() {
                 untracked.extend(expression.iter().find_map(read_destination));
             } else if part.get("drop").is_some() {

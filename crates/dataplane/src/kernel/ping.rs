@@ -30,7 +30,10 @@ pub(crate) struct PingResult {
 }
 
 /// Pings all `peers`, which are of one family, with packets of about 84 bytes and of the size that `mtu` gives for each.
-pub(crate) fn ping(peers: &[IpAddr], mtu: impl Fn(&IpAddr) -> u32) -> io::Result<BTreeMap<IpAddr, PingResult>> {
+pub(crate) fn ping(
+    peers: &[IpAddr],
+    mtu: impl Fn(&IpAddr) -> u32,
+) -> io::Result<BTreeMap<IpAddr, PingResult>> {
     let mut answers: BTreeMap<IpAddr, PingResult> = peers
         .iter()
         .map(|peer| (*peer, PingResult::default()))

@@ -68,12 +68,22 @@ impl ProbeSocket {
         let [high, low] = size.to_be_bytes();
         let mut message = if node.is_ipv4() {
             let header = [0x45, 0, 0xff, 0xff, 0, 0, 0x40, 0, 64, protocol::UDP, 0, 0];
-            [&[3, 4, 0, 0, 0, 0, high, low][..], &header, &from[12..], &to[12..]].concat()
+            [
+                &[3, 4, 0, 0, 0, 0, high, low][..],
+                &header,
+                &from[12..],
+                &to[12..],
+            ]
+            .concat()
         } else {
             let header = [0x60, 0, 0, 0, 0xff, 0xff, protocol::UDP, 64];
             [&[2, 0, 0, 0, 0, 0, high, low][..], &header, &from, &to].concat()
         };
-        message.extend([self.local.port(), self.port, 0, 0].map(u16::to_be_bytes).as_flattened());
+        message.extend(
+            [self.local.port(), self.port, 0, 0]
+                .map(u16::to_be_bytes)
+                .as_flattened(),
+        );
         // The kernel computes the checksum of ICMPv6.
         if node.is_ipv4() {
             let sum = checksum(&message);

@@ -135,7 +135,8 @@ fn own(desired: &Desired, facts: &Facts) -> Linked<Vtep> {
         link: tunnel.map(|_| LinkRef::Named(facts.names.encrypted())),
         value: Vtep {
             address: desired.address.into(),
-            next_hop: fragmenter::block(desired, facts).map_or(Address::UNSPECIFIED, |it| IpAddr::V4(it).into()),
+            next_hop: fragmenter::block(desired, facts)
+                .map_or(Address::UNSPECIFIED, |it| IpAddr::V4(it).into()),
             flags: flags
                 .iter()
                 .filter_map(|(is_set, flag)| is_set.then_some(flag))
@@ -156,7 +157,11 @@ pub(super) fn lower(
         let is_plain = hop.is_some_and(|it| !it.ipsec.sending && !it.is_encapsulating);
         let device = Vtep {
             address: *address,
-            flags: if is_plain && !address.is_v4() { vtep::PLAIN_ROUTE } else { 0 },
+            flags: if is_plain && !address.is_v4() {
+                vtep::PLAIN_ROUTE
+            } else {
+                0
+            },
             ..Vtep::default()
         };
         let native = Vtep {

@@ -61,7 +61,10 @@ impl OverlayMtu {
 
 /// MTU of the encrypted underlay, given that of the interface with the node's address.
 pub(crate) fn encrypted_mtu(underlay: u32, address: IpAddr) -> u32 {
-    OverlayMtu::within(underlay, address).encrypted.max(LEAST_MTU) + VXLAN_OVER_V6
+    OverlayMtu::within(underlay, address)
+        .encrypted
+        .max(LEAST_MTU)
+        + VXLAN_OVER_V6
 }
 
 pub(super) fn networks(desired: &Desired, mtu: OverlayMtu) -> BTreeMap<NetId, EncryptedNetwork> {

@@ -103,7 +103,8 @@ fn attachment_mtu(desired: &Desired, attachment: &Attachment, mtu: OverlayMtu) -
 
 fn attachment_pair(name: &str, attachment: &Attachment, interface: LinkName, mtu: u32) -> Pair {
     let addresses: BTreeSet<IpNetwork> = attachment.addresses.iter().copied().collect();
-    let has_groups = interface.as_str() == FIRST_INTERFACE && addresses.iter().any(IpNetwork::is_ipv4);
+    let has_groups =
+        interface.as_str() == FIRST_INTERFACE && addresses.iter().any(IpNetwork::is_ipv4);
     Pair {
         namespace: attachment.namespace.clone(),
         interface,

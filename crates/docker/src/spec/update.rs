@@ -135,6 +135,7 @@ mod tests {
             direct_return: false,
             from: from.iter().map(|it| (*it).to_owned()).collect(),
             rate: None,
+            addresses: Vec::new(),
         };
         let mut spec = wire::ServiceSpec {
             ports: vec![publish(79, &[]), publish(80, &["192.0.2.0/24"])],

@@ -86,7 +86,10 @@ const ENCRYPTED: &str = "encrypted";
 
 impl NetworkSpec {
     /// The driver options with [`Self::outbound`].
-    pub const OUTBOUND: [(Family, &str); 2] = [(Family::V4, "com.docker.network.host_ipv4"), (Family::V6, "com.docker.network.host_ipv6")];
+    pub const OUTBOUND: [(Family, &str); 2] = [
+        (Family::V4, "com.docker.network.host_ipv4"),
+        (Family::V6, "com.docker.network.host_ipv6"),
+    ];
 
     /// The addresses of a node from which the connections of this network's tasks leave.
     ///
@@ -96,9 +99,15 @@ impl NetworkSpec {
         let read = |(family, option): (Family, &'static str)| {
             let value = self.driver_options.get(option)?;
             let address = value.parse::<IpAddr>().ok().filter(|address| {
-                Family::of(*address) == family && !address.is_unspecified() && !address.is_loopback() && !address.is_multicast()
+                Family::of(*address) == family
+                    && !address.is_unspecified()
+                    && !address.is_loopback()
+                    && !address.is_multicast()
             });
-            Some(address.ok_or_else(|| BadNetwork::Outbound { option, value: value.clone() }))
+            Some(address.ok_or_else(|| BadNetwork::Outbound {
+                option,
+                value: value.clone(),
+            }))
         };
         Self::OUTBOUND.into_iter().filter_map(read).collect()
     }

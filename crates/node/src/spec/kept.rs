@@ -287,7 +287,11 @@ fn platform(text: &str) -> Platform {
 fn publish(spec: &wire::Publish) -> Result<PublishSpec, BadSpec> {
     let algorithm = (spec.algorithm.as_deref(), Algorithm::DEFAULT_PUBLISHED);
     let port = |number: u16| Port::try_from(i64::from(number));
-    let Limits { from, rate, addresses } = port_limits(&spec.from, spec.rate.as_deref(), &spec.addresses)?;
+    let Limits {
+        from,
+        rate,
+        addresses,
+    } = port_limits(&spec.from, spec.rate.as_deref(), &spec.addresses)?;
     Ok(PublishSpec {
         published: spec.port.map(port).transpose()?,
         target: port(spec.target)?,
@@ -302,7 +306,7 @@ fn publish(spec: &wire::Publish) -> Result<PublishSpec, BadSpec> {
         from,
         rate,
         is_within_labels: false,
-addresses,
+        addresses,
     })
 }
 
@@ -310,9 +314,16 @@ addresses,
 ///
 /// # Errors
 /// When the clients or the rate are invalid.
-pub fn port_limits(from: &[String], rate: Option<&str>, addresses: &[std::net::IpAddr]) -> Result<Limits, BadSpec> {
+pub fn port_limits(
+    from: &[String],
+    rate: Option<&str>,
+    addresses: &[std::net::IpAddr],
+) -> Result<Limits, BadSpec> {
     Ok(Limits {
- addresses: addresses.iter().map(std::net::IpAddr::to_canonical).collect(),
+        addresses: addresses
+            .iter()
+            .map(std::net::IpAddr::to_canonical)
+            .collect(),
         from: if from == ["any"] {
             Sources::everyone()
         } else {

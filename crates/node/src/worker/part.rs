@@ -32,7 +32,11 @@ pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: 
     };
     let view = View {
         assignment,
-        starting: &assignment.tasks().filter(is_reached_early).map(|task| task.id).collect(),
+        starting: &assignment
+            .tasks()
+            .filter(is_reached_early)
+            .map(|task| task.id)
+            .collect(),
         ingress: ingress.map(|network| network.id),
         instance,
     };
@@ -45,7 +49,10 @@ pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: 
     let endpoints = attached.clone().flat_map(|task| view.endpoints(task));
     let services = assignment.all::<Service>();
     let mut running = BTreeMap::<Id, Vec<&Task>>::new();
-    for task in tasks.iter().filter(|it| state(it.id) == TaskState::Running || view.starting.contains(&it.id)) {
+    for task in tasks
+        .iter()
+        .filter(|it| state(it.id) == TaskState::Running || view.starting.contains(&it.id))
+    {
         running.entry(task.service).or_default().push(task);
     }
     let services =
@@ -80,7 +87,14 @@ pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: 
                 .collect(),
         },
         policies: policies.collect(),
-        outbound_addresses: attached.filter_map(|task| Some((namespace_name(instance, task.id), outbound_addresses(assignment, task)?))).collect(),
+        outbound_addresses: attached
+            .filter_map(|task| {
+                Some((
+                    namespace_name(instance, task.id),
+                    outbound_addresses(assignment, task)?,
+                ))
+            })
+            .collect(),
         edge: Some(assignment.edge()),
     }
 }
@@ -89,7 +103,13 @@ pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: 
 fn outbound_addresses(assignment: &Assignment, task: &Task) -> Option<Vec<IpAddr>> {
     let mut addresses = Vec::new();
     for used in &task.spec.networks {
-        addresses.extend(assignment.get::<Network>(used.network)?.spec.outbound().unwrap_or_default());
+        addresses.extend(
+            assignment
+                .get::<Network>(used.network)?
+                .spec
+                .outbound()
+                .unwrap_or_default(),
+        );
     }
     Some(addresses)
 }
@@ -389,8 +409,12 @@ impl View<'_> {
         ports
             .filter(|port| !has(&task.endpoint, port) && !service.is_contested(port))
             .any(|port| {
-                let others = self.assignment.tasks().filter(|other| other.service != service.id);
-                let mut services = others.filter_map(|other| self.assignment.get::<Service>(other.service));
+                let others = self
+                    .assignment
+                    .tasks()
+                    .filter(|other| other.service != service.id);
+                let mut services =
+                    others.filter_map(|other| self.assignment.get::<Service>(other.service));
                 services.any(|other| has(&other.endpoint, port))
             })
     }

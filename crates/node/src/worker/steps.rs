@@ -116,7 +116,11 @@ impl Steps for TaskSteps {
     async fn await_addresses(&self) -> Result<()> {
         let _permit = lock(&self.permit).take();
         // A guest's own namespace stays empty. It only shows that the task exists.
-        if self.task.as_ref().is_some_and(|task| task.network_of.is_some()) {
+        if self
+            .task
+            .as_ref()
+            .is_some_and(|task| task.network_of.is_some())
+        {
             return Ok(());
         }
         let namespace = self.host.namespace(self.id);

@@ -291,7 +291,7 @@ pub(super) fn task(number: u128, script: &str) -> Task {
         update: None,
         node: Some(NODE),
         attachments: Vec::new(),
-network_of: None,
+        network_of: None,
         desired: TaskState::Ready,
         status: TaskStatus {
             state: TaskState::Assigned,

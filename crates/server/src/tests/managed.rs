@@ -172,6 +172,7 @@ async fn a_spec_that_was_read_changes_nothing() {
         direct_return: true,
         from: vec!["192.0.2.0/24".to_owned()],
         rate: Some("10/m".to_owned()),
+        addresses: vec![[100, 64, 0, 1].into()],
     });
     let key = || DataUse {
         source: "key".to_owned(),

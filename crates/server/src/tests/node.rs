@@ -422,6 +422,7 @@ fn attached() -> Attached {
         flow_capacity: 65_536,
         maps: Vec::new(),
         paths: BTreeMap::new(),
+        path_mtus: BTreeMap::new(),
     }
 }
 

@@ -50,7 +50,11 @@ pub(crate) struct Ends {
 }
 
 /// Resolves the source and destination of a probe.
-pub(crate) fn ends(snapshot: &Snapshot, names: &Lookup, question: &TraceQuestion) -> Result<Ends, Refusal> {
+pub(crate) fn ends(
+    snapshot: &Snapshot,
+    names: &Lookup,
+    question: &TraceQuestion,
+) -> Result<Ends, Refusal> {
     let topology = &*snapshot.topology;
     let source = source(topology, question)?;
     let (host, port) = split(&question.destination)?;
@@ -101,7 +105,11 @@ fn alias(topology: &Topology, endpoint: &Endpoint, own: IpAddr) -> Option<IpAddr
 }
 
 /// Finds out what is to be traced.
-pub(super) fn first(snapshot: &Snapshot, names: &Lookup, question: &TraceQuestion) -> Result<Start, Refusal> {
+pub(super) fn first(
+    snapshot: &Snapshot,
+    names: &Lookup,
+    question: &TraceQuestion,
+) -> Result<Start, Refusal> {
     let protocol = number(&question.protocol)?;
     let topology = &*snapshot.topology;
     let source = source(topology, question)?;
@@ -251,7 +259,11 @@ fn target(
     // The family of a source that was given as an address; IPv4 where there is a choice.
     let typed: Option<IpAddr> = question.source.parse().ok();
     if let Source::Task(endpoint, _) = source {
-        let kind = if typed.is_some_and(|address| address.is_ipv6()) { "AAAA" } else { "A" };
+        let kind = if typed.is_some_and(|address| address.is_ipv6()) {
+            "AAAA"
+        } else {
+            "A"
+        };
         let answer = names.resolve(host, kind, Some(endpoint)).ok().flatten();
         let records = answer.into_iter().flat_map(|answer| answer.records);
         // Answers are shuffled, and all nodes have to choose the same address.

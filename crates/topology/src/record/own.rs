@@ -108,7 +108,11 @@ impl OwnRecords {
     /// These records and some `backends` of `former` ones, each with what it needs: its service, its task and their networks. `None`
     /// if they conflict with these records.
     #[must_use]
-    pub fn with_backends(&self, former: &Self, backends: &BTreeSet<(String, String)>) -> Option<Self> {
+    pub fn with_backends(
+        &self,
+        former: &Self,
+        backends: &BTreeSet<(String, String)>,
+    ) -> Option<Self> {
         let (mut next, mut has_new_objects) = (self.clone(), false);
         let (file, former) = (&mut next.file, &former.file);
         for service in &former.services {
@@ -120,7 +124,11 @@ impl OwnRecords {
             for backend in &kept.value.backends {
                 has_new_objects |= add_task(file, former, text(&backend.value.endpoint));
             }
-            match file.services.iter_mut().find(|it| text(&it.value.name) == name) {
+            match file
+                .services
+                .iter_mut()
+                .find(|it| text(&it.value.name) == name)
+            {
                 _ if kept.value.backends.is_empty() => {}
                 Some(present) => {
                     has_new_objects |= text(&present.value.network) != text(&kept.value.network);
@@ -151,7 +159,8 @@ impl OwnRecords {
                 .retain(|it| present.contains(text(&it.value.endpoint)));
             // As a draining one, it could get the clients of published ports.
             service.backends.retain(|it| {
-                !super::starting::is_starting(&it.value) || !drains(text(&service.name), text(&it.value.endpoint))
+                !super::starting::is_starting(&it.value)
+                    || !drains(text(&service.name), text(&it.value.endpoint))
             });
             for backend in service.backends.iter_mut().map(|it| &mut it.value) {
                 if drains(text(&service.name), text(&backend.endpoint)) {
@@ -174,9 +183,14 @@ fn add_task(file: &mut raw::Topology, former: &raw::Topology, endpoint: &str) ->
     if file.endpoints.iter().any(|it| is_it(&it)) {
         return false;
     }
-    let is_sibling = |it: &Located<raw::Endpoint>| text(&it.value.namespace) == text(&lacking.value.namespace);
+    let is_sibling =
+        |it: &Located<raw::Endpoint>| text(&it.value.namespace) == text(&lacking.value.namespace);
     let has_gone = !file.endpoints.iter().any(is_sibling);
-    for it in former.endpoints.iter().filter(|it| is_it(it) || has_gone && is_sibling(it)) {
+    for it in former
+        .endpoints
+        .iter()
+        .filter(|it| is_it(it) || has_gone && is_sibling(it))
+    {
         add_network(file, former, text(&it.value.network));
         file.endpoints.push(it.clone());
     }
@@ -186,7 +200,8 @@ fn add_task(file: &mut raw::Topology, former: &raw::Topology, endpoint: &str) ->
 fn add_network(file: &mut raw::Topology, former: &raw::Topology, name: &str) {
     let is_it = |it: &&Located<raw::Network>| text(&it.value.name) == name;
     if !file.networks.iter().any(|it| is_it(&it)) {
-        file.networks.extend(former.networks.iter().find(is_it).cloned());
+        file.networks
+            .extend(former.networks.iter().find(is_it).cloned());
     }
 }
 

@@ -19,10 +19,15 @@ pub(super) fn is_starting(backend: &Backend) -> bool {
 
 /// Moves such backends out of a service. `None` if there are none, or more than a record holds.
 pub(super) fn take(service: &mut Service) -> Option<(String, Arc<[u8]>)> {
-    let starting = service.backends.extract_if(.., |backend| is_starting(&backend.value));
+    let starting = service
+        .backends
+        .extract_if(.., |backend| is_starting(&backend.value));
     let starting = Vec::from_iter(starting.map(|backend| backend.value));
     let body = (!starting.is_empty()).then(|| encode(&starting));
-    Some(([STARTING, text(&service.name)].concat(), body.filter(|body| body.len() <= limits::BODY)?))
+    Some((
+        [STARTING, text(&service.name)].concat(),
+        body.filter(|body| body.len() <= limits::BODY)?,
+    ))
 }
 
 pub(super) fn read(body: &[u8], service: &mut Service) -> Result<(), BadRecord> {
@@ -32,6 +37,8 @@ pub(super) fn read(body: &[u8], service: &mut Service) -> Result<(), BadRecord> 
         let mut known = service.backends.iter();
         known.all(|other| text(&other.value.endpoint) != text(&backend.endpoint))
     });
-    service.backends.extend(starting.into_iter().map(Located::from));
+    service
+        .backends
+        .extend(starting.into_iter().map(Located::from));
     Ok(())
 }

@@ -266,7 +266,9 @@ impl Numbering<'_> {
             let addresses = match kind {
                 BackendKind::Vip if endpoint.network != draft.network => continue,
                 BackendKind::Vip => &endpoint.addresses,
-                BackendKind::Published if backend.state == model::BackendState::Starting => continue,
+                BackendKind::Published if backend.state == model::BackendState::Starting => {
+                    continue;
+                }
                 BackendKind::Published => &task.ingress,
             };
             let Some(address) = addresses.get(family) else {

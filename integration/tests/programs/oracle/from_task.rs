@@ -48,7 +48,10 @@ impl Oracle {
         };
         match target.kind {
             VIP => self.vip_gets(packet, reading, &iface, &target),
-            GATEWAY if iface.flags & abi::iface::NODE != 0 && (reading.protocol == super::read::UDP || reading.is_error()) => {
+            GATEWAY
+                if iface.flags & abi::iface::NODE != 0
+                    && (reading.protocol == UDP || reading.is_error()) =>
+            {
                 self.vip_gets(packet, reading, &iface, &target)
             }
             GATEWAY => self.router_gets(packet, reading, &iface),

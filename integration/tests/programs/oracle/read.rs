@@ -90,6 +90,13 @@ impl Reading {
         self.piece != Piece::Later
     }
 
+    pub(crate) fn is_error(&self) -> bool {
+        let kinds: &[u8] = if self.v6 { &[1, 2, 3, 4] } else { &[3, 11, 12] };
+        self.piece == Piece::Whole
+            && self.protocol == (if self.v6 { ICMP6 } else { ICMP })
+            && kinds.contains(&self.kind)
+    }
+
     pub(crate) fn is_echo(&self) -> bool {
         let request = if self.v6 { (ICMP6, 128) } else { (ICMP, 8) };
         self.piece == Piece::Whole && (self.protocol, self.kind) == request

@@ -13,11 +13,19 @@ impl Oracle {
         let mut l4 = 34;
         if reading.v6 {
             mtu = mtu.max(1280);
-            l4 = if reading.piece == Piece::First { 62 } else { 54 };
+            l4 = if reading.piece == Piece::First {
+                62
+            } else {
+                54
+            };
         }
         let is_answerable = reading.has_ports() && reading.has_upper() && reading.l4 == l4;
         let may_fragment = !reading.v6 && packet.frame[20] & 0x40 == 0;
-        (packet.frame.len() > 414 && Self::exceeds(packet, reading, mtu) && is_answerable && !may_fragment).then_some(mtu)
+        (packet.frame.len() > 414
+            && Self::exceeds(packet, reading, mtu)
+            && is_answerable
+            && !may_fragment)
+            .then_some(mtu)
     }
 
     /// Whether the outer packet is left to the kernel to fragment.
@@ -27,13 +35,20 @@ impl Oracle {
             return false;
         }
         match Reading::of(&packet.frame) {
-            Ok(reading) if sent.frame.len() == packet.frame.len() => Self::exceeds(packet, &reading, mtu),
+            Ok(reading) if sent.frame.len() == packet.frame.len() => {
+                Self::exceeds(packet, &reading, mtu)
+            }
             Ok(_) | Err(_) => sent.frame.len() > usize::from(mtu) + 14,
         }
     }
 
     /// These tables have no fragmenter, which an underlay of IPv6 needs.
-    pub(super) fn check_fragments(&self, packet: &Packet, sent: &Sent, node: u32) -> Result<(), DropReason> {
+    pub(super) fn check_fragments(
+        &self,
+        packet: &Packet,
+        sent: &Sent,
+        node: u32,
+    ) -> Result<(), DropReason> {
         if self.needs_fragments(packet, sent) && self.node(node).is_some_and(|it| !it.is_v4()) {
             return Err(DropReason::TooBig);
         }

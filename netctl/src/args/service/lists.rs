@@ -53,7 +53,9 @@ impl StatedPorts {
     /// A port that exists keeps the options that are not stated. A restriction may name an automatic one by its `allocated` number.
     pub(super) fn add_to(self, all: &mut Vec<Publish>, allocated: &[ServicePort]) {
         let key = |it: &Publish| (it.port, it.target, it.protocol, it.mode);
-        let restricts = ["from=", "rate=", "address="].iter().any(|it| self.text.contains(it));
+        let restricts = ["from=", "rate=", "address="]
+            .iter()
+            .any(|it| self.text.contains(it));
         for port in self.ports.0 {
             let is_allocated = allocated
                 .iter()

@@ -30,7 +30,11 @@ struct PendingDrain {
 
 impl PendingDrains {
     /// Notes a change. If backends leave with it, returns the sender that ends their wait.
-    pub(super) fn note(&mut self, before: &OwnRecords, after: &OwnRecords) -> Option<oneshot::Sender<Acknowledgement>> {
+    pub(super) fn note(
+        &mut self,
+        before: &OwnRecords,
+        after: &OwnRecords,
+    ) -> Option<oneshot::Sender<Acknowledgement>> {
         let staying = after.backends();
         self.0.retain_mut(|drain| {
             drain.leaving.retain(|it| !staying.contains(it));
@@ -40,7 +44,11 @@ impl PendingDrains {
         (!leaving.is_empty()).then(|| {
             let (asking, known) = oneshot::channel();
             let former = before.clone();
-            self.0.push(PendingDrain { former, leaving, known });
+            self.0.push(PendingDrain {
+                former,
+                leaving,
+                known,
+            });
             asking
         })
     }

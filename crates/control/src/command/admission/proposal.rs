@@ -81,7 +81,13 @@ impl Proposal {
     fn complete_restrictions(&mut self, state: &State) {
         self.lifted = restrictions::take_lifted(&mut self.spec);
         let stated = Vec::from_iter(self.spec.endpoint.ports.iter().map(Limits::of));
-        let opened = (0..stated.len()).filter(|index| stated[*index].from == Sources::everyone() || stated[*index].addresses.iter().any(std::net::IpAddr::is_unspecified));
+        let opened = (0..stated.len()).filter(|index| {
+            stated[*index].from == Sources::everyone()
+                || stated[*index]
+                    .addresses
+                    .iter()
+                    .any(std::net::IpAddr::is_unspecified)
+        });
         self.opened = opened.collect();
         restrictions::ports::complete(state, self.present.as_deref(), &mut self.spec);
         let ports = self.spec.endpoint.ports.iter().zip(&stated);

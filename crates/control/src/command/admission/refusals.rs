@@ -53,9 +53,19 @@ pub(super) fn after_change(before: &State, after: &State, proposal: &Proposal) -
 
 /// Nodes of the release before would ignore these settings, and open a port or a route.
 fn unfinished_upgrade(state: &State, spec: &ServiceSpec) -> Option<Finding> {
-    let has_address = spec.endpoint.ports.iter().any(|port| !port.addresses.is_empty());
-    let shared = spec.task.network_provider().map(|_| "the network of another service");
-    let setting = has_address.then_some("a port on one address").or(shared).filter(|_| !state.has_format_10())?;
+    let has_address = spec
+        .endpoint
+        .ports
+        .iter()
+        .any(|port| !port.addresses.is_empty());
+    let shared = spec
+        .task
+        .network_provider()
+        .map(|_| "the network of another service");
+    let setting = has_address
+        .then_some("a port on one address")
+        .or(shared)
+        .filter(|_| !state.has_format_10())?;
     Some(Code::UnfinishedUpgrade.with(format!(
         "service {} has {setting}, which needs release 0.11.0 on all nodes: finish `netctl cluster upgrade`",
         spec.name

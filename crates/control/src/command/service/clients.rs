@@ -17,9 +17,17 @@ pub(super) fn check(draft: &Draft, spec: &ServiceSpec) -> Result<(), CommandErro
             let (family, clients) = (Family::of(*address), spec.clients(port));
             !address.is_multicast()
                 && (clients.is_empty() || clients.has(family))
-                && (subnets.is_empty() || subnets.iter().any(|subnet| Family::of_subnet(*subnet) == family))
+                && (subnets.is_empty()
+                    || subnets
+                        .iter()
+                        .any(|subnet| Family::of_subnet(*subnet) == family))
         };
-        if let Some(address) = port.addresses.iter().copied().find(|address| !is_usable(address)) {
+        if let Some(address) = port
+            .addresses
+            .iter()
+            .copied()
+            .find(|address| !is_usable(address))
+        {
             return Err(CommandError::UnusableAddress { address });
         }
     }

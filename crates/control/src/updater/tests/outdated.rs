@@ -44,7 +44,7 @@ fn published(port: i64) -> Published {
         returns: Returns::default(),
         from: model::Sources::default(),
         is_within_labels: false,
-addresses: [].into(),
+        addresses: [].into(),
     };
     Published { spec, port }
 }

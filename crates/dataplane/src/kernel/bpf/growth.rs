@@ -135,7 +135,11 @@ impl Maps {
     }
 
     /// Removes the flows that have ended in an `old` map since they were `copied`.
-    pub(crate) fn catch_up_flows(&self, mut copied: Vec<FlowKey>, old: &Self) -> Result<(), TableError> {
+    pub(crate) fn catch_up_flows(
+        &self,
+        mut copied: Vec<FlowKey>,
+        old: &Self,
+    ) -> Result<(), TableError> {
         let left = HashSet::<_>::from_iter(old.flows.entries()?.into_iter().map(|it| it.0));
         copied.retain(|key| !left.contains(key));
         self.flows.remove_all(&copied).map(drop)

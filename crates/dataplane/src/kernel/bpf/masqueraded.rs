@@ -12,7 +12,10 @@ impl Maps {
     /// Removes the connections that are idle, or whose task has ended. Those whose address the node has lost stay while
     /// there is room: it may return. Then makes room if the map is crowded, and renews the shares. Returns the entries that are left.
     pub(crate) fn expire_masqueraded(&self, now_ns: u64) -> Result<usize, TableError> {
-        let (mut left, capacity) = (self.remove_idle(now_ns)?, self.masqueraded.capacity() as usize);
+        let (mut left, capacity) = (
+            self.remove_idle(now_ns)?,
+            self.masqueraded.capacity() as usize,
+        );
         if crowding::is_crowded(left.len(), capacity) {
             let owners = left.iter().filter(|(key, _)| key.side != NatKey::TASK);
             let claims = owners.map(|(key, entry)| claim(key, entry, now_ns));
@@ -80,7 +83,9 @@ fn claim(key: &NatKey, entry: &NatEntry, now_ns: u64) -> Claim<[NatKey; 2]> {
         holder: entry.task,
         entries: if key.side == NatKey::HOST { 1 } else { 2 },
         worth: match key.protocol {
-            protocol::TCP if is_closing && entry.last_ns + ABANDONED_NS < now_ns => Worth::Abandoned,
+            protocol::TCP if is_closing && entry.last_ns + ABANDONED_NS < now_ns => {
+                Worth::Abandoned
+            }
             protocol::TCP => Worth::Connection,
             _ => Worth::Datagrams,
         },

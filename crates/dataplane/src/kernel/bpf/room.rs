@@ -34,12 +34,14 @@ impl Maps {
     pub(super) fn renew_shares(&self, map: SharedMap, free: usize) -> Result<(), TableError> {
         let cleared = map.counter_slots().map(|slot| (slot, 0));
         let allowance = (map.allowance_slot(), SharedMap::allowance(free));
-        self.shares.put_all(&Vec::from_iter(cleared.chain([allowance])))
+        self.shares
+            .put_all(&Vec::from_iter(cleared.chain([allowance])))
     }
 
     /// Keeps new flows in `embryos` until the next [`Self::make_room`], so that a copy of `flows` misses none.
     pub(crate) fn close_flows(&self) -> Result<(), TableError> {
-        self.shares.put(&SharedMap::Flows.allowance_slot(), &SharedMap::CLOSED)
+        self.shares
+            .put(&SharedMap::Flows.allowance_slot(), &SharedMap::CLOSED)
     }
 
     /// Returns the number of entries that it has added.
@@ -52,7 +54,11 @@ impl Maps {
             } else {
                 flow.seen & Seen::STREAM != 0
             };
-            if !is_due || !owns_state(&key, &flow) || flow.last_ns + IDLE_NS > now || moved.len() + 2 > free {
+            if !is_due
+                || !owns_state(&key, &flow)
+                || flow.last_ns + IDLE_NS > now
+                || moved.len() + 2 > free
+            {
                 continue;
             }
             moved.push((key, flow));
@@ -61,11 +67,15 @@ impl Maps {
                 moved.extend(self.embryos.get(&other)?.map(|flow| (other, flow)));
             }
             if flow.seen & Seen::VIA_MESH == 0 && !seen.is_exchange() {
-                opened.entry(flow.backend).or_insert_with(Load::default).opened += 1;
+                opened
+                    .entry(flow.backend)
+                    .or_insert_with(Load::default)
+                    .opened += 1;
             }
         }
         self.flows.put_all(&moved)?;
-        self.embryos.remove_all(&Vec::from_iter(moved.iter().map(|it| it.0)))?;
+        self.embryos
+            .remove_all(&Vec::from_iter(moved.iter().map(|it| it.0)))?;
         self.correct_loads(&opened).map(|()| moved.len())
     }
 }

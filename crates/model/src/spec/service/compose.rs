@@ -25,7 +25,9 @@ impl ServiceSpec {
     /// Whether its names lead to tasks that are still starting. That is the default in a file that was written for Compose.
     #[must_use]
     pub fn is_reached_before_healthy(&self) -> bool {
-        let stated = self.label(Self::BEFORE_HEALTHY).and_then(|text| text.parse().ok());
+        let stated = self
+            .label(Self::BEFORE_HEALTHY)
+            .and_then(|text| text.parse().ok());
         stated.unwrap_or_else(|| self.labels.contains_key(Self::COMPOSE))
     }
 
@@ -86,7 +88,10 @@ impl TaskSpec {
     /// The name of the service in whose network namespace the task runs.
     #[must_use]
     pub fn network_provider(&self) -> Option<&str> {
-        self.process.labels.get(ServiceSpec::NETWORK_OF).map(String::as_str)
+        self.process
+            .labels
+            .get(ServiceSpec::NETWORK_OF)
+            .map(String::as_str)
     }
 
     /// The addresses that the task has in the networks that contain them; `None` if the label is invalid.

@@ -212,7 +212,7 @@ impl Sites {
             from: Sources::default(),
             rate: None,
             is_within_labels: false,
-addresses: [].into(),
+            addresses: [].into(),
         }];
         self.ask(|draft| command::create_service(draft, spec))
             .unwrap();
@@ -270,7 +270,7 @@ addresses: [].into(),
                 returns: Returns::Via,
                 from: from.clone(),
                 is_within_labels: false,
-addresses: [].into(),
+                addresses: [].into(),
             });
         }
         self.ask(|draft| command::create_service(draft, spec))

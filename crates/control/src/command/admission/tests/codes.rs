@@ -35,13 +35,24 @@ const REFUSALS: &[Row] = &[
         let mut app = plain("app");
         let labels = &mut app.task.process.labels;
         labels.insert(ServiceSpec::NETWORK_OF.to_owned(), "vpn".to_owned());
-        assert!(world.codes_of(publishing(app.clone(), 80, "")).contains(&Code::SharedNetwork));
-        after(world, &[plain("vpn"), app], [2, 1].map(|count| replicas(count, plain("vpn"))))
+        assert!(
+            world
+                .codes_of(publishing(app.clone(), 80, ""))
+                .contains(&Code::SharedNetwork)
+        );
+        after(
+            world,
+            &[plain("vpn"), app],
+            [2, 1].map(|count| replicas(count, plain("vpn"))),
+        )
     }),
     (Code::UnfinishedUpgrade, |world| {
         let mut web = publishing(plain("web"), 80, "");
         web.endpoint.ports[0].addresses = [[100, 64, 0, 1].into()].into();
-        [cluster_of(Format::new(9)).codes_of(web.clone()), world.codes_of(web)]
+        [
+            cluster_of(Format::new(9)).codes_of(web.clone()),
+            world.codes_of(web),
+        ]
     }),
     (Code::DroppedAddress, |world| {
         world.put(Service::new(
