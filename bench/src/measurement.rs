@@ -6,9 +6,9 @@ use clap::ValueEnum;
 use crate::report::Row;
 use crate::traffic::Work;
 use crate::{
-    Effort, backup, catalog, change, cluster, containers, dns, encrypted, failover, flat, gossip,
-    ingress, load, managers, masquerade, migrate, observe, overlay, packet, policy, restart, scale,
-    vip, volume,
+    Effort, backup, catalog, change, cluster, containers, dns, encrypted, failover, flat, flows,
+    gossip, ingress, load, managers, masquerade, migrate, multicast, observe, overlay, packet,
+    policy, restart, scale, vip, volume,
 };
 
 /// A measurement.
@@ -42,6 +42,10 @@ pub(crate) enum Measurement {
     HostCrr,
     /// A server with a network policy, among 10,000 rules, against one without; and the same with nftables.
     Policy,
+    /// TCP messages that are lost while another port gets 20,000 new UDP clients a second.
+    Flows,
+    /// A multicast datagram to ten tasks on three nodes, against ten unicast datagrams.
+    Multicast,
     /// The holder of a floating address is lost: until new connections work, against keepalived.
     Failover,
     /// Cost with 1,000 and 10,000 services or published ports, against 10.
@@ -137,6 +141,8 @@ pub(crate) fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>>
         Measurement::EgressCrr => masquerade::egress(effort),
         Measurement::HostCrr => masquerade::host(effort),
         Measurement::Policy => policy::run(effort),
+        Measurement::Flows => flows::run(effort),
+        Measurement::Multicast => multicast::run(effort),
         Measurement::Failover => failover::run(effort),
         Measurement::Flat10k => flat::to_10k(effort),
         Measurement::Flat100k => flat::to_100k(effort),

@@ -19,8 +19,6 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Time limit for a notification: a TCP retransmission, which takes 0.2 s, may be needed.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(3);
 const LEAVING: &str = "web-2";
-/// Errors of a connected UDP socket that was destroyed: ECONNABORTED or EDESTADDRREQ.
-const NOTIFIED: [&str; 2] = ["os error 103", "os error 89"];
 
 /// A lab whose VIPs are translated at the socket or per packet.
 fn lab(prefix: &str, socket_lb: bool) -> Result<(Lab, Topology)> {
@@ -135,22 +133,9 @@ fn connected_udp_sockets_leave_draining_backends() -> Result<()> {
         reports.iter().any(|(_, report)| met(report)),
         "nobody met {LEAVING}"
     );
-    // A notified client reconnects at once; without notification it would time out. A blocked call
-    // returns ECONNABORTED; an idle socket fails when it sends next.
-    let mut reported = 0;
     for (name, report) in reports {
-        for (error, count) in report.error_kinds {
-            ensure!(
-                NOTIFIED.iter().any(|reported| error.contains(reported)),
-                "{name}: {count} times {error}"
-            );
-            reported += count;
-        }
+        ensure!(report.errors == 0, "{name}: {:?}", report.error_kinds);
     }
-    ensure!(
-        reported == led,
-        "{reported} sockets were told, {led} were led there"
-    );
     lab.down()
 }
 

@@ -13,6 +13,8 @@ use serde_json::Value;
 /// Time limit for detecting a changed route.
 const TIMEOUT: Duration = Duration::from_secs(15);
 const TRANSFER: u64 = 2_000_000;
+/// More than the probes of paths amount to in a test.
+const PROBE_BYTES: u64 = 300_000;
 
 pub(super) fn up(name: &str, vtep: Family, carriers: &[&str]) -> Result<Lab> {
     let spec = Spec {
@@ -42,12 +44,23 @@ fn until_way(lab: &Lab, node: &str, key: &str, value: &str) -> Result<()> {
     .with_context(|| format!("{:?}", way(lab, node)))
 }
 
-/// Number of packets that a node's VXLAN device has sent and received.
+/// The bytes that a node's VXLAN device has received, and the packets that it has sent.
 pub(super) fn by_device(lab: &Lab, node: &str) -> Result<(u64, u64)> {
     let text = ip(lab, node, "-json -statistics link show type vxlan")?;
     let links: Value = serde_json::from_str(&text)?;
-    let count = |way: &str| links[0]["stats64"][way]["packets"].as_u64();
-    Ok((count("rx").context("rx")?, count("tx").context("tx")?))
+    let count =
+        |way: &str, unit: &str| links[0]["stats64"][way][unit].as_u64().context("a counter");
+    Ok((count("rx", "bytes")?, count("tx", "packets")?))
+}
+
+/// Checks that no transfer has taken the VXLAN device since an earlier reading. The device does receive the probes of paths.
+pub(super) fn has_bypassed_device(lab: &Lab, node: &str, before: (u64, u64)) -> Result<()> {
+    let now = by_device(lab, node)?;
+    ensure!(
+        now.0 < before.0 + PROBE_BYTES && now.1 == before.1,
+        "{node}: {before:?} by the device, and then {now:?}"
+    );
+    Ok(())
 }
 
 /// The demo's remote backend, by its own address.
@@ -128,8 +141,7 @@ fn native_packets_bypass_the_vxlan_device() -> Result<()> {
         let lab = up(name, vtep, &["auto", "auto"])?;
         transfer(&lab)?;
         for node in lab.nodes() {
-            let packets = by_device(&lab, &node)?;
-            ensure!(packets == (0, 0), "{node}: {packets:?} by the device");
+            has_bypassed_device(&lab, &node, (0, 0))?;
         }
         passes_closed_firewalls(&lab)?;
         lab.down()?;
@@ -187,7 +199,7 @@ fn is_native_on(uplink: Uplink, vtep: Family) -> Result<()> {
     // Before Linux 6.3 the device receives the other family.
     let (received, _) = by_device(&lab, "n1")?;
     netns::inside(&lab.namespace(PROBE), || probe::download(target, TRANSFER))??;
-    assert_eq!(by_device(&lab, "n1")?, (received, 0));
+    has_bypassed_device(&lab, "n1", (received, 0))?;
     transfer(&lab)?;
     lab.down()
 }
@@ -216,7 +228,11 @@ fn passes_closed_firewalls(lab: &Lab) -> Result<()> {
     let has_flag = types
         .split(|it| *it == 0)
         .any(|it| it == b"BPF_F_ADJ_ROOM_DECAP_L4_UDP");
-    assert_eq!(received == 0, has_flag, "{received} packets by the device");
+    assert_eq!(
+        received < PROBE_BYTES,
+        has_flag,
+        "{received} bytes by the device"
+    );
     Ok(())
 }
 
@@ -316,7 +332,7 @@ fn second_cable(lab: &Lab, mtu: u32) -> Result<()> {
 }
 
 #[test]
-fn route_through_another_uplink_is_used_with_sufficient_mtu() -> Result<()> {
+fn route_through_another_uplink_is_used_with_its_mtu() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
@@ -330,9 +346,9 @@ fn route_through_another_uplink_is_used_with_sufficient_mtu() -> Result<()> {
     running.wait_for_more(20)?;
     transfer(&lab)?;
     ip(&lab, "n1", "link set eth1 mtu 1400")?;
-    until_way(&lab, "n1", "Carrier", "device")?;
-    let reason = way(&lab, "n1")?["CarrierReason"].to_string();
-    ensure!(reason.contains("1400"), "{reason}");
+    wait::until(TIMEOUT, "the path has the size of the route", || {
+        way(&lab, "n1").is_ok_and(|it| it["Mtu"] == 1400)
+    })?;
     running.wait_for_more(20)?;
     ip(&lab, "n1", &format!("route del {other}"))?;
     until_way(&lab, "n1", "Interface", "eth0")?;
@@ -374,7 +390,7 @@ fn underlay_address_can_move_to_another_uplink() -> Result<()> {
 }
 
 #[test]
-fn the_mesh_tells_its_mtu_to_senders_of_fragments_but_not_to_other_nodes() -> Result<()> {
+fn the_mesh_tells_its_mtu_to_clients_but_not_to_other_nodes() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
@@ -383,19 +399,16 @@ fn the_mesh_tells_its_mtu_to_senders_of_fragments_but_not_to_other_nodes() -> Re
     let [v4, v6] = lab.underlay().node(2);
     let learns = |member: &str, node: IpAddr| {
         netns::inside(&lab.namespace(member), || {
-            probe::send(None, (node, demo::UDP_PORT).into(), &[0; 2000])
+            probe::send(None, (node, demo::UDP_PORT).into(), &[0; 1440])
         })??;
         anyhow::Ok(ip(&lab, member, &format!("route get {node}"))?.contains("mtu 1450"))
     };
     learns("n2", v4)?;
-    wait::until(TIMEOUT, "the drop is counted", || {
-        lab.drops("n3", "too-big").is_ok_and(|it| it > 0)
-    })?;
-    assert!(!learns("n2", v4)?);
     for node in [v4, v6] {
         wait::until(TIMEOUT, "the client knows the MTU", || {
             learns("client", node).unwrap_or_default()
         })?;
     }
+    assert!(!learns("n2", v4)?);
     lab.down()
 }

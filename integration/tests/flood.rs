@@ -1,14 +1,15 @@
-//! A SYN flood: established connections must survive.
+//! Floods of SYNs and of connections: established connections must survive.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use etherparse::PacketBuilder;
 use integration::lab::demo::{self, HTTP_PORT};
 use integration::lab::{Family, Lab, Spec};
 use integration::probe::{self, PersistentConnection, Transport};
-use integration::{can_make_labs, netns};
+use integration::{can_make_labs, netns, wait};
 use socket2::{Domain, Protocol, Socket, Type};
 
 /// Number of half-open connections per family: several times the capacity of `embryos`, and more
@@ -130,5 +131,42 @@ fn established_connections_survive_a_syn_flood() -> Result<()> {
             connection.ask().context("after the flood")?;
         }
     }
+    lab.down()
+}
+
+#[test]
+fn a_crowded_flow_map_raises_an_alarm_and_grows_without_losing_connections() -> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = demo::prepare(Spec::new(&Spec::unique_name("crowded"), 3))?;
+    lab.set_args("n3", &["--flow-capacity=1024"]);
+    lab.start_all()?;
+    // All backends are on other nodes, so each connection has one entry here.
+    let target = published(&lab, "n3", Family::V4)?;
+    let mut kept = netns::inside(&lab.namespace("client"), || {
+        (0..900)
+            .map(|_| PersistentConnection::connect(target))
+            .collect::<Result<Vec<_>, _>>()
+    })??;
+    let mut ask_all = || {
+        kept.iter_mut()
+            .try_for_each(|connection| connection.ask().map(drop))
+    };
+    ask_all()?;
+    let has_alarm = |lab: &Lab| {
+        let problems = lab.ask("n3", "status")?["Problems"].to_string();
+        anyhow::Ok(problems.contains("capacity") && problems.contains("flows"))
+    };
+    wait::until(Duration::from_secs(40), "the alarm", || {
+        has_alarm(&lab).unwrap_or(false)
+    })?;
+
+    lab.kill("n3")?;
+    lab.set_args("n3", &["--flow-capacity=8192"]);
+    lab.start("n3")?;
+    ensure!(lab.ask("n3", "status")?["Counts"]["FlowCapacity"] == 8192 && !has_alarm(&lab)?);
+    ensure!(lab.ask("n3", "status")?["Counts"]["Flows"].as_u64() >= Some(900));
+    ask_all()?;
     lab.down()
 }

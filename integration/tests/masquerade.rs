@@ -260,20 +260,18 @@ fn unanswered_connections_make_room_in_a_crowded_map() -> Result<()> {
     let start = Instant::now();
     let entries = || {
         let text = lab.ask("n1", "doctor").ok()?.to_string();
-        let (before, _) = text.split_once(" of 524288 entries; when it is full, tasks")?;
+        let (before, _) = text.split_once(" of 524288 entries; when it is full, the task")?;
         before.rsplit('"').next()?.parse::<u32>().ok()
     };
-    let mut crowded_for = Duration::ZERO;
-    wait::until(TIMEOUT, "the crowd has gone", || {
+    // The count is that of the last expiry but one, so it shows the crowd for at most one of them.
+    let mut crowded = Vec::new();
+    while start.elapsed() < Duration::from_secs(36) {
         std::thread::sleep(Duration::from_secs(1));
-        let asked = start.elapsed();
-        let has_gone = entries().is_some_and(|it| it <= 65_536);
-        if !has_gone {
-            crowded_for = asked;
+        if entries().context("the usage of the map")? > 65_536 {
+            crowded.push(start.elapsed().as_secs());
         }
-        has_gone
-    })?;
-    assert!(crowded_for < Duration::from_secs(26), "{crowded_for:?}");
+    }
+    assert!(crowded.len() < 15, "crowded in the seconds {crowded:?}");
     open.ask()?;
     lab.down()
 }
@@ -367,7 +365,7 @@ fn masquerading_spares_ports_of_the_host_and_reports_when_none_is_left() -> Resu
         std::thread::sleep(Duration::from_secs(2));
         lab.ask("n1", "doctor").is_ok_and(|it| {
             it.to_string()
-                .contains("\"0 of 524288 entries; when it is full, tasks")
+                .contains("\"0 of 524288 entries; when it is full, the task")
         })
     })?;
     lab.down()

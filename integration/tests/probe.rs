@@ -123,7 +123,7 @@ fn probe_to_a_vip_is_traced_in_both_directions() -> Result<()> {
                 ensure!(back.starts_with(&BACK), "{}", context());
                 let probe = &trace["Probe"];
                 let is_led = probe["Led"] != "";
-                ensure!(is_led == setup.2, "{}", context());
+                ensure!(is_led == (setup.2 && protocol == "tcp"), "{}", context());
                 let answer = if protocol == "tcp" {
                     "accepted"
                 } else {

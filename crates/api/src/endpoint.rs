@@ -62,7 +62,7 @@ pub enum EndpointState {
 }
 
 impl EndpointState {
-    /// The name on the wire: `ready` or `draining`.
+    /// The name on the wire: `ready`, `starting` or `draining`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

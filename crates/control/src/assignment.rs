@@ -339,9 +339,35 @@ mod tests {
                 .difference_to(&Assignment::of(&world.state, Id::new(1)))
                 .unwrap(),
         );
-        assert_eq!(
-            keys(&known),
-            [(Kind::Node, Id::new(1)), (Kind::Service, Id::new(10))]
-        );
+        assert_eq!(keys(&known), [(Kind::Node, Id::new(1))]);
+    }
+
+    #[test]
+    fn a_service_without_a_serving_task_is_known_to_managers_and_to_its_last_nodes() {
+        let mut world = world();
+        world.put(crate::testing::node(3));
+        world.decide(|draft| {
+            draft.raise(formats::Format::NEWEST);
+            draft.change(Id::new(3), |node: &mut Node| {
+                node.manager = Some(crate::Manager {
+                    raft: 1,
+                    address: String::new(),
+                    reachability: crate::Reachability::Reachable,
+                })
+            });
+        });
+        let mut knowing = |state| {
+            world.decide(|draft| {
+                draft.change(Id::new(20), |task: &mut Task| task.status.state = state)
+            });
+            [1, 3].map(|node| {
+                Assignment::of(&world.state, Id::new(node))
+                    .all::<Service>()
+                    .count()
+            })
+        };
+        assert_eq!(knowing(TaskState::Starting), [1, 1]);
+        assert_eq!(knowing(TaskState::Running), [1, 0]);
+        assert_eq!(knowing(TaskState::Failed), [1, 1]);
     }
 }

@@ -241,11 +241,11 @@ fn end_lost(draft: &mut Draft, service: &Service, slot: Slot) -> Next {
         Slot::Number(_) | Slot::Attachment | Slot::Container => true,
         Slot::Node(id) => draft.get(id).is_some_and(|node| takes_task(node, service)),
     };
-    if !has_next
-        && has_node
-        && (is_followed(service, last, &tasks)
-            || has_lost_provider(draft, last) && !service.spec.mode.is_job())
-    {
+    // A guest follows its provider, whatever its restart policy.
+    let follows_provider = last.network_of.is_some()
+        && !service.spec.mode.is_job()
+        && (has_lost_provider(draft, last) || !last.status.has_ended_by_itself());
+    if !has_next && has_node && (follows_provider || is_followed(service, last, &tasks)) {
         Next::Now
     } else {
         Next::None

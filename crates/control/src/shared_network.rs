@@ -13,6 +13,8 @@ use crate::object::{Node, Service, Task, TaskState, Volume};
 use crate::state::State;
 use crate::volumes::{claim, ties};
 
+const WAITING: &str = "waiting for a running task of service";
+
 /// The guests by the name of their provider.
 #[derive(Debug)]
 pub(crate) struct Guests(BTreeMap<String, Vec<Arc<Service>>>);
@@ -110,8 +112,12 @@ pub(crate) fn reason_to_wait(state: &State, guest: &Task) -> Option<String> {
     let name = guest.spec.network_provider()?;
     let node = running_provider(state, guest).and_then(|provider| provider.node);
     let is_missing = node.and_then(|node| on_active(state, node)).is_none();
-    is_missing
-        .then(|| format!("waiting for a running task of service {name}, whose network it shares"))
+    is_missing.then(|| format!("{WAITING} {name}, whose network it shares"))
+}
+
+/// Whether a task has no node only because its provider is not up yet.
+pub(crate) fn is_waiting(guest: &Task) -> bool {
+    guest.status.error.starts_with(WAITING)
 }
 
 /// Whether the task in whose namespace a task runs has ended, or is to end.

@@ -222,7 +222,10 @@ fn divert(skb: Skb, local: &Vtep, remote: &Address) -> Decapsulated {
 /// As [`divert`], for a fragment of VXLAN to this node; false for other fragments.
 #[inline(never)]
 pub(crate) fn divert_fragment(skb: Skb, local: &Vtep, header: &mut Header) -> bool {
-    if header.protocol != protocol::UDP || header.destination != local.address {
+    if header.protocol != protocol::UDP
+        || header.destination != local.address
+        || local.flags & vtep::LOOPBACK == 0
+    {
         return false;
     }
     let port = SETTINGS.get(0).map_or(0, |it| it.data_path_port);

@@ -61,6 +61,7 @@ pub struct Tables {
     picks: Array<MapData, u32>,
     backends: Hash<u32, Backend>,
     loads: Hash<u32, Load>,
+    shares: Array<MapData, i32>,
     fragments: Hash<FragmentKey, FragmentPorts>,
     drops: PerCpuArray<MapData, DropCounter>,
     later_drops: PerCpuArray<MapData, DropCounter>,
@@ -112,6 +113,7 @@ impl Tables {
             picks: take!(ebpf, "PICKS"),
             backends: take!(ebpf, "BACKENDS"),
             loads: take!(ebpf, "LOADS"),
+            shares: take!(ebpf, "SHARES"),
             fragments: take!(ebpf, "FRAGMENTS"),
             drops: take!(ebpf, "DROPS"),
             later_drops: take!(ebpf, "LATER_DROPS"),
@@ -237,6 +239,14 @@ impl Tables {
     #[must_use]
     pub fn load(&self, backend: u32) -> Option<Load> {
         self.loads.get(&backend, 0).ok()
+    }
+
+    /// Sets the number of connections that each holder may add to a map.
+    ///
+    /// # Errors
+    /// When the kernel refuses.
+    pub fn set_allowance(&mut self, map: abi::SharedMap, allowance: i32) -> Result<()> {
+        Ok(self.shares.set(map.allowance_slot(), allowance, 0)?)
     }
 
     /// All of `loads`.

@@ -90,5 +90,5 @@ fn multicast_and_broadcast_stay_within_a_network() -> Result<()> {
 
 #[test]
 fn paths_of_any_size_carry_streams_and_datagrams() -> Result<()> {
-    run("network/path-sizes")
+    run("network/sizes")
 }

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::encapsulation::by_device;
+use crate::encapsulation::{by_device, has_bypassed_device};
 use anyhow::{Context, Result, anyhow, ensure};
 use integration::capture::{Capture, Frames};
 use integration::lab::{Family, Lab, Mode, Spec};
@@ -195,7 +195,7 @@ fn encrypted_by_the_kernel_if_it_can() -> Result<()> {
     netns::inside(&client.namespace, || {
         probe::download(SocketAddr::new(v6, PORT), 1_000_000)
     })??;
-    assert_eq!(by_device(&lab, "n1")?, before);
+    has_bypassed_device(&lab, "n1", before)?;
     lab.stop("n1")?;
     netns::inside(&client.namespace, || probe::download(target, 1_000_000))??;
     lab.start("n1")?;

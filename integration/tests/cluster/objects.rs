@@ -189,7 +189,7 @@ fn a_node_that_gossips_without_a_session_yields_the_port_of_a_removed_service() 
         REPLACED,
         "the tasks of the removed node are forgotten",
         || {
-            lab.netctl("n1", &["port", "ls"])
+            lab.netctl("n1", &["endpoint", "ls"])
                 .is_ok_and(|it| !it.contains("pinned"))
         },
     )?;
@@ -238,9 +238,10 @@ fn restrict_and_drain(name: &str, after_loss: fn(&mut Lab) -> Result<()>) -> Res
         has(&lab, "port ls", "8081")
     })?;
     run(&lab, "node update --availability=drain n1")?;
-    wait::until(LOST, "no port is left", || {
-        run(&lab, "port ls").is_ok_and(|it| !it.contains("808"))
+    wait::until(LOST, "the task on n1 has ended", || {
+        run(&lab, "endpoint ls").is_ok_and(|it| !it.contains(" n1 "))
     })?;
+    assert!(has(&lab, "port ls", "8081") && !has(&lab, "port ls", "8080/"));
     lab.down()
 }
 
@@ -338,8 +339,12 @@ fn tasks_of_a_node_that_misses_the_restart_of_all_serve_until_they_are_removed()
         lab.netctl("n3", &["port", "ls"])
             .is_ok_and(|it| !it.contains(name))
     };
+    let lacks_task = |name: &str| {
+        lab.netctl("n3", &["endpoint", "ls"])
+            .is_ok_and(|it| !it.contains(name))
+    };
     lab.wait_managers(1)?;
-    assert!(!lacks("old"));
+    assert!(!lacks_task("old"));
     // Saved records do not outlast their owner's, whose versions have begun anew.
     lab.netctl("n1", &["service", "rm", "near"])?;
     wait::until(REPLACED, "the removed service is forgotten", || {
@@ -358,7 +363,7 @@ fn tasks_of_a_node_that_misses_the_restart_of_all_serve_until_they_are_removed()
     wait::until(
         Duration::from_secs(60),
         "the removed task is forgotten",
-        || lacks("old"),
+        || lacks_task("old"),
     )?;
     connect(&lab, target(&lab, "n3", Family::V4)?)?;
     let warnings = super::run_script(
@@ -368,6 +373,8 @@ fn tasks_of_a_node_that_misses_the_restart_of_all_serve_until_they_are_removed()
     )?;
     assert!(warnings.contains("nodes that are down"), "{warnings}");
     lab.netctl("n1", &["node", "rm", "--force", "n2"])?;
-    wait::until(REPLACED, "the removed node is forgotten", || lacks("web"))?;
+    wait::until(REPLACED, "the removed node is forgotten", || {
+        lacks_task("web")
+    })?;
     lab.down()
 }

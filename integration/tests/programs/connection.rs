@@ -7,7 +7,7 @@ mod unanswered;
 
 use std::time::{Duration, Instant};
 
-use abi::{Address, FlowState, Seen};
+use abi::{Address, FlowState, Seen, SharedMap};
 use anyhow::{Context, Result, ensure};
 use integration::can_make_labs;
 use integration::testrun::{FlowTable, Kernel, Packet, Program};
@@ -382,13 +382,34 @@ fn reset_closes_a_connection_at_once() -> Result<()> {
 }
 
 #[test]
-fn udp_flow_is_established_by_the_first_answer() -> Result<()> {
+fn udp_flow_counts_from_its_answer_and_is_established_as_a_stream() -> Result<()> {
     for_every_kind("udp", UDP, |node, kind| {
         node.send(&kind.client, kind.protocol, 0)?;
         node.send(&kind.client, kind.protocol, 0)?;
         expect(node, kind, (false, FlowState::HalfOpen), (0, 0))?;
         node.send(&kind.server, kind.protocol, 0)?;
+        for _ in 0..4 {
+            node.send(&kind.client, kind.protocol, 0)?;
+        }
+        expect(node, kind, (false, FlowState::Established), (1, 0))?;
         node.send(&kind.client, kind.protocol, 0)?;
+        expect(node, kind, (true, FlowState::Established), (1, 0))
+    })
+}
+
+#[test]
+fn a_holder_that_has_had_its_share_gets_no_established_flow() -> Result<()> {
+    for_every_kind("share", TCP, |node, kind| {
+        node.kernel
+            .tables
+            .set_allowance(SharedMap::Flows, SharedMap::CLOSED)?;
+        node.send(&kind.client, kind.protocol, SYN)?;
+        // The oracle knows no shares, so only its comparison of the maps may fail.
+        let _ = node.send(&kind.server, kind.protocol, SYN_ACK);
+        let _ = node.send(&kind.client, kind.protocol, ACK);
+        expect(node, kind, (false, FlowState::Established), (0, 0))?;
+        node.kernel.tables.set_allowance(SharedMap::Flows, 0)?;
+        let _ = node.send(&kind.client, kind.protocol, ACK);
         expect(node, kind, (true, FlowState::Established), (1, 0))
     })
 }

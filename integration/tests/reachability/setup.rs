@@ -112,6 +112,9 @@ impl TestLab {
     /// Runs the test case inside the client's namespace.
     fn judge(&self, case: &Case, target: SocketAddr) -> Result<()> {
         let ask = || probe::ask(case.transport, target);
+        // The probe connects its datagram socket, which is then translated per packet.
+        let is_by_socket =
+            self.translated == Translated::BySocket && matches!(case.transport, Transport::Tcp);
         match case.expected {
             Refused => {
                 let after = ask().refused()?;
@@ -129,7 +132,7 @@ impl TestLab {
                     let (answer, own) = ask().answered()?;
                     let network = self.network_address("app", case.family)?;
                     let is_itself = answer.task == itself;
-                    let is_hairpin = is_itself && self.translated == Translated::PerPacket;
+                    let is_hairpin = is_itself && !is_by_socket;
                     let wanted = if is_hairpin { network } else { own.ip() };
                     seen_as(answer.client.ip(), wanted)?;
                     ensure!(
@@ -165,7 +168,7 @@ impl TestLab {
                 ensure!(answer.task == task, "{} answered", answer.task);
                 // With translation at the socket, a task that selects itself never leaves its
                 // namespace.
-                if matches!(case.target, Vip(_)) && self.translated == Translated::BySocket {
+                if matches!(case.target, Vip(_)) && is_by_socket {
                     return seen_as(answer.client, own);
                 }
                 seen_as(

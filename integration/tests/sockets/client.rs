@@ -50,10 +50,17 @@ impl TestLab {
         Ok((sum("Active"), sum("Total")))
     }
 
-    pub(crate) fn no_flow_is_open(&self) -> Result<()> {
+    /// Checks that no flow has these clients. Other tests may use the lab.
+    pub(crate) fn has_no_flow_of(&self, clients: &[SocketAddr]) -> Result<()> {
         let flows = self.lab.ask("n1", "flows")?;
+        let ports = Vec::from_iter(clients.iter().map(|client| format!(":{}", client.port())));
+        let is_theirs = |flow: &serde_json::Value| {
+            flow["Client"]
+                .as_str()
+                .is_some_and(|client| ports.iter().any(|port| client.ends_with(port)))
+        };
         ensure!(
-            flows.as_array().is_some_and(Vec::is_empty),
+            !flows.as_array().is_none_or(|all| all.iter().any(is_theirs)),
             "translated per packet: {flows}"
         );
         Ok(())

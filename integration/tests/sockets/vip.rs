@@ -34,7 +34,7 @@ fn connected_socket_has_the_vip_as_its_peer() -> Result<()> {
             bench.vip("echo", family, ECHO)?,
         );
         for (web, echo) in [(web, echo), (mapped(web), mapped(echo))] {
-            bench.ask(|| {
+            let stream = bench.ask(|| {
                 let stream = TcpStream::connect(web)?;
                 ensure!(stream.peer_addr()? == web, "{}", stream.peer_addr()?);
                 let socket = datagram_socket(echo)?;
@@ -48,11 +48,11 @@ fn connected_socket_has_the_vip_as_its_peer() -> Result<()> {
                     own,
                     answer.client
                 );
-                Ok(())
+                Ok(stream)
             })?;
+            bench.has_no_flow_of(&[stream.local_addr()?])?;
         }
     }
-    bench.no_flow_is_open()?;
     bench.lab.release()
 }
 
@@ -67,7 +67,7 @@ fn unconnected_socket_gets_answers_from_the_vip() -> Result<()> {
         bench.vip("echo", Family::V6, ECHO)?,
         mapped(bench.vip("echo", Family::V4, ECHO)?),
     ];
-    bench.ask(|| {
+    let socket = bench.ask(|| {
         for target in targets {
             // Each socket keeps its backend; many sockets reach both.
             let mut met = BTreeSet::new();
@@ -90,9 +90,9 @@ fn unconnected_socket_gets_answers_from_the_vip() -> Result<()> {
             let (_, from) = ask_unconnected(&socket, target)?;
             ensure!(from == target, "{from} has answered, not {target}");
         }
-        Ok(())
+        Ok(socket)
     })?;
-    bench.no_flow_is_open()?;
+    bench.has_no_flow_of(&[socket.local_addr()?])?;
     bench.lab.release()
 }
 
@@ -119,8 +119,11 @@ fn port_without_a_backend_is_refused_at_once() -> Result<()> {
             };
             refused(&|| TcpStream::connect(nothing).map(drop))?;
             let socket = datagram_socket(empty)?;
-            refused(&|| socket.connect(empty))?;
-            refused(&|| socket.send_to(b"who", empty).map(drop))
+            refused(&|| socket.send_to(b"who", empty).map(drop))?;
+            // A connected socket may outlast the lack of backends, so only its datagram is refused.
+            socket.connect(empty)?;
+            socket.send(b"who")?;
+            refused(&|| socket.recv(&mut [0]).map(drop))
         })?;
     }
     ensure!(bench.lab.drops("n1", "no-backend")? == before + 4);
@@ -147,8 +150,7 @@ fn translated_sockets_are_counted_exactly() -> Result<()> {
             .map(|_| TcpStream::connect(web))
             .collect::<Result<_, _>>()?;
         let connected = datagram_socket(echo)?;
-        // Connecting again ends the previous connection.
-        connected.connect(echo)?;
+        // It is translated per packet, so it counts only from its first answer on.
         connected.connect(echo)?;
         let unconnected = datagram_socket(echo)?;
         ask_unconnected(&unconnected, echo)?;
@@ -156,13 +158,13 @@ fn translated_sockets_are_counted_exactly() -> Result<()> {
         Ok((streams, connected, unconnected))
     })?;
     is("web", (5, 5))?;
-    is("echo", (2, 3))?;
+    is("echo", (1, 1))?;
     drop(streams);
     is("web", (0, 5))?;
     drop(connected);
-    is("echo", (1, 3))?;
+    is("echo", (1, 1))?;
     drop(unconnected);
-    is("echo", (0, 3))?;
+    is("echo", (0, 1))?;
     bench.lab.down()
 }
 

@@ -73,7 +73,8 @@ swarm tag web:1 web:latest
 swarm image prune -af >/dev/null
 migrate back --all --ignore unnamed >&2
 eventually prints 7 in_task shop_redis redis-cli get visits
-migrate move --all >&2
+refuses 'would become the unnamed one' migrate move --all
+migrate move --all --ignore unnamed >&2
 
 # No systemd runs these daemons, so they keep their sockets.
 migrate finish --yes --ignore socket >&2

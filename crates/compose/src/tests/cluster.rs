@@ -358,7 +358,7 @@ fn other_relative_binds_are_refused() {
 #[test]
 fn values_that_a_cluster_cannot_keep_are_refused_on_their_line() {
     for keys in [
-        "ports: ['192.0.2.1:80:80']",
+        "ports: ['192.0.2.1:80:80', '192.0.2.2:80:81']",
         "ports: ['127.0.0.1:80:80', '80:80']",
         "ports: ['80:80/sctp']",
         "ports: [80], deploy: {endpoint_mode: dnsrr}",

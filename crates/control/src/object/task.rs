@@ -32,13 +32,13 @@ pub struct Task {
     pub node: Option<Id>,
     /// Attachments to its networks.
     pub attachments: Vec<Attachment>,
-    /// The task in whose network namespace it runs. The scheduler sets it with the node.
-    #[serde(default)]
-    pub network_of: Option<Id>,
     /// Desired state.
     pub desired: TaskState,
     /// Observed state.
     pub status: TaskStatus,
+    /// The task in whose network namespace it runs. The scheduler sets it with the node.
+    #[serde(default)]
+    pub network_of: Option<Id>,
 }
 
 impl Task {

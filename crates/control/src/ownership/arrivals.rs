@@ -39,7 +39,11 @@ pub(super) fn decide(draft: &mut Draft) -> Option<Time> {
         let unfit = successors
             .iter()
             .filter(|_| is_up && !group[0].has_failed_here());
-        let mut unfit = unfit.filter(|it| it.node.is_none() && !it.status.error.is_empty());
+        let mut unfit = unfit.filter(|it| {
+            it.node.is_none()
+                && !it.status.error.is_empty()
+                && !crate::shared_network::is_waiting(it)
+        });
         let mut failed = users
             .iter()
             .map(AsRef::as_ref)

@@ -23,6 +23,7 @@ fn example<T: DeserializeOwned>() -> T {
         r#"{"Prefixes":[]}"#,
         r#"{"Port":80,"Protocol":"tcp"}"#,
         r#"{"Renew":"x"}"#,
+        &serde_json::to_string(&model::spec::TakeoverRecord::default()).unwrap(),
         r#"{"Names":[]}"#,
         r#"{"Place":{},"Repository":{},"Cluster":"","MaxPauseMs":1,"CommandTimeoutMs":1,"Step":{"Save":[]}}"#,
         r#"{"Key":"x","Secret":"x","Replicas":1}"#,
@@ -107,7 +108,7 @@ async fn each_role_has_its_operations_and_no_others() {
         node_audits node_denials denials policy_rules suggest_policy node_traffic traffic addresses blocks \
         cluster_trace history node_history node_metrics task_usage service_usage overview node_work task_container \
         volume_size cluster_volumes volume_owner check_volume stack_history container_logs container_size wait_for_container processes usage \
-        node_usage backup_status list_backups";
+        node_usage backup_status list_backups takeover";
     let changes = "volume_claims unmoved_volumes run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node";
     for (grant, refused, passed) in [
         (Grant::Role(Discover), &[secrets, details][..], ""),

@@ -1,6 +1,8 @@
 # What the scripts about backups share: a repository in a directory, and a service with two volumes.
 source "$(dirname "${BASH_SOURCE[0]}")/../prelude.sh"
 need restic
+# restic needs a second of CPU time for each key, and one command may create several repositories.
+PATIENCE=$((3 * PATIENCE))
 
 export RESTIC_REPOSITORY=$PWD/repository RESTIC_PASSWORD=sesame RESTIC_CACHE_DIR=$PWD/cache
 echo sesame | netctl secret create password - >/dev/null

@@ -22,9 +22,7 @@ done
 declare -A pids
 for task in {plain,secret}-{n1,n2,n3}; do
     runs $task 1
-    pids[$task]=$(api n1 /v1/tasks | python3 -c '
-import json, sys
-print(next(task["PID"] for task in json.load(sys.stdin) if task["Name"].startswith(sys.argv[1]) and task["State"] == "running"))' $task)
+    pids[$task]=$(netctl service ps $task --format '{{.PID}}' | head -n 1)
 done
 
 # All traffic between nodes passes a router.

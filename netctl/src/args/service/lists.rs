@@ -206,11 +206,14 @@ mod tests {
         let free = ports("80-81").unwrap().0;
         assert!(free.len() == 2 && free.iter().all(|it| it.port.is_none()));
         assert_eq!(ports("8080:80"), ports("published=8080,target=80"));
+        assert_eq!(
+            ports("100.64.0.1:8080:80"),
+            ports("address=100.64.0.1,published=8080,target=80")
+        );
         assert_eq!(ports("8000-8002:80").unwrap().0.len(), 3);
         for text in [
             "1-3:1-2",
             "3-1",
-            "127.0.0.1:1:1",
             "0-1",
             "1-x",
             "1-2:1-2:1-2",

@@ -130,3 +130,29 @@ async fn an_endpoint_that_is_not_attached_drains_until_it_is() {
     }
     peers.close().await;
 }
+
+#[tokio::test]
+async fn a_draining_backend_delays_no_other_change() {
+    let directory = TempDir::new().unwrap();
+    let before = file(0);
+    let without_backend = before.replacen("backends = [\"web-1\"]", "", 1);
+    let with_service = without_backend.replace("name = \"api\"", "name = \"later\"");
+    let mut peers = start(&directory, "3", &before).await;
+    let path = directory.path().join("local.toml");
+    for text in [without_backend, with_service] {
+        fs::write(&path, text).unwrap();
+        peers.read(&path);
+    }
+    let topology = peers.join().cluster.unwrap().0.topology;
+    let states = |name: &str| {
+        let service = &topology.services[&name.parse::<model::ServiceName>().unwrap()];
+        Vec::from_iter(
+            service
+                .endpoints
+                .iter()
+                .map(|backend| backend.state.as_str()),
+        )
+    };
+    assert_eq!([states("web"), states("later")], [["draining"], ["ready"]]);
+    peers.close().await;
+}

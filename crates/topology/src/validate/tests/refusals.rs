@@ -37,7 +37,7 @@ fn everything_that_is_wrong_is_told_at_once_and_once() {
             "30: there is no node `n1`",
             "31: there is no network `nowhere`",
             "40: 604801: an affinity is 0 to 604800 seconds",
-            "40: `gone`: a state is `ready` or `draining`",
+            "40: `gone`: a state is `ready`, `starting` or `draining`",
             "40: `wlcr`: an algorithm is `rr`, `wrr`, `lc`, `wlc`, `lblc`, `lblcr`, `dh`, `sh`, `sed`, `nq`, `mh` or `p2c`",
             "40: endpoint `web-2` is on network `nowhere`, its service is on `app`",
         ],
@@ -372,7 +372,7 @@ fn places_of_published_ports_exist_and_are_somewhere() {
             let mut wrong = publish(45, 9000, "tcp");
             wrong.value.mode = text(45, "nowhere");
             wrong.value.nodes = list(45, &["n9"]);
-            wrong.value.addresses = list(45, &["192.0.2", "127.0.0.1"]);
+            wrong.value.addresses = list(45, &["192.0.2", "224.0.0.1"]);
             let mut empty = publish(46, 9001, "tcp");
             empty.value.nodes = list(46, &[]);
             empty.value.addresses = list(46, &[]);
@@ -380,7 +380,7 @@ fn places_of_published_ports_exist_and_are_somewhere() {
             it.services.push(other);
         },
         &[
-            "45: 127.0.0.1 is not an address that clients can connect to",
+            "45: 224.0.0.1 is not an address that clients can connect to",
             "45: `192.0.2` is not an address such as 10.0.1.2 or fd00:1::2",
             "45: `nowhere` is not a publish mode: use ingress or host",
             "45: there is no node `n9`",

@@ -178,9 +178,11 @@ fn a_directory_and_a_copy_are_restored_on_a_node_with_another_name_before_their_
         let id = subject.data(&lab.state).unwrap().id;
         lab.command(|draft| backups::settle_on(draft, id, N3, false));
         lab.command(|draft| {
-            subject.change(draft, |record| {
-                record.answer(u64::MAX, Ok(()), Time::default())
-            })
+            for subject in [subject, Subject::State] {
+                subject.change(draft, |record| {
+                    record.answer(u64::MAX, Ok(()), Time::default())
+                });
+            }
         });
         lab.pass(10 * SECOND);
         assert!(lab.nodes(service).contains(&N3), "{name}");
