@@ -17,7 +17,7 @@ use crate::{
 };
 
 const ETHERNET: u32 = 14;
-/// Offset of the flags of IPv4 in a frame, and "don't fragment" in their first octet.
+/// Offset of the flags of IPv4 in a frame, and "don't fragment" in their first byte.
 const FLAGS: usize = 20;
 const DONT_FRAGMENT: u8 = 0x40;
 

@@ -19,6 +19,7 @@ use crate::object::{Backups, LoadState, Service, Slot, Task, TaskState, Volume};
 use crate::state::State;
 use crate::time::Time;
 use crate::volumes::claim::{self, data_mounts};
+pub use crate::volumes::sharers;
 pub use node_data::{note_volumes, settle_on};
 pub(crate) use restore::awaited_restore;
 pub use restore::{RestoreSource, inherit, left_out, lost_together, new_place};
@@ -154,19 +155,6 @@ fn is_opted_out(state: &State, volume: &Volume) -> bool {
         .map(opts_out)
         .min()
         .unwrap_or(volume.backup.is_opted_out)
-}
-
-/// The global services and those with replicas that mount a volume, each with whether it writes. No record lists them.
-pub fn sharers<'a>(
-    state: &'a State,
-    volume: &'a Volume,
-) -> impl Iterator<Item = (&'a Arc<Service>, bool)> {
-    state.all::<Service>().filter_map(|service| {
-        let same = claim::shared(service)
-            .into_iter()
-            .filter(|it| it.name == volume.name);
-        Some((service, same.map(|it| it.writes).max()?))
-    })
 }
 
 /// A covered volume with all that a task writes beside it, or beside one of those.

@@ -70,7 +70,7 @@ impl Leader {
             ownership: Ownership::default(),
             restarts: Restarts::default(),
             updater: Updater::default(),
-            scheduler: Scheduler::default(),
+            scheduler: Scheduler::new(backups::awaited_restore),
             reaper: Reaper::default(),
             host_services: HostServices::default(),
             rebalancer: Rebalancer::default(),

@@ -44,9 +44,20 @@ pub(crate) struct Scheduler {
     nodes: NodeSet,
     /// Tasks that wait for host ports of their own.
     crowded: Vec<Id>,
+    awaited_restore: Option<ReasonToWait>,
 }
 
+/// A reason to wait from a part of the leader that uses the scheduler itself.
+type ReasonToWait = fn(&State, &Task) -> Option<&'static str>;
+
 impl Scheduler {
+    pub(crate) fn new(awaited_restore: ReasonToWait) -> Self {
+        Self {
+            awaited_restore: Some(awaited_restore),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
         let due = self.changed_tasks(draft);
         if !due.is_empty() {
@@ -63,9 +74,10 @@ impl Scheduler {
         let mut predecessors = predecessors::Predecessors::default();
         let guests = Guests::of(draft);
         for task in due {
+            guests.move_provider(draft, &task);
             if let Some(reason) = predecessors
                 .reason_to_wait(draft, &task)
-                .or_else(|| crate::backups::awaited_restore(draft, &task))
+                .or_else(|| (self.awaited_restore?)(draft, &task))
                 .map(str::to_owned)
                 .or_else(|| ties::reason_to_wait(draft, &task))
                 .or_else(|| shared_network::reason_to_wait(draft, &task))
@@ -73,13 +85,19 @@ impl Scheduler {
                 refuse(draft, &task, &reason);
                 continue;
             }
-            if let Some(provider) =
-                shared_network::running_provider(draft, &task).map(|provider| provider.id)
-                && task.network_of != Some(provider)
+            let provider = shared_network::running_provider(draft, &task).cloned();
+            if let Some(provider) = provider
+                .as_ref()
+                .filter(|provider| task.network_of != Some(provider.id))
             {
-                draft.change(task.id, |task: &mut Task| task.network_of = Some(provider));
+                draft.change(task.id, |task: &mut Task| {
+                    task.network_of = Some(provider.id)
+                });
             }
-            let task = guests.constrained(draft, &task).map_or(task, Arc::new);
+            let beside = provider.and_then(|provider| provider.node);
+            let task = guests
+                .constrained(draft, &task, beside)
+                .map_or(task, Arc::new);
             // Tasks with a fixed node come first.
             let key = (
                 task.node.is_none(),
@@ -344,7 +362,7 @@ pub(crate) fn node_for_all(
     let guests = Guests::of(state);
     let constrained = |task: &Task| {
         guests
-            .constrained(state, task)
+            .constrained(state, task, None)
             .unwrap_or_else(|| task.clone())
     };
     let tasks = Vec::from_iter(tasks.iter().map(constrained));

@@ -9,7 +9,10 @@ use std::sync::Arc;
 use model::Id;
 use model::spec::{Availability, Constraint, Operator};
 
-use crate::object::{Node, Service, Task, TaskState, Volume};
+use crate::constraint::meets;
+use crate::draft::Draft;
+use crate::new_tasks::NewTasks;
+use crate::object::{Node, NodeState, Service, Task, TaskState, TaskStatus, Volume};
 use crate::state::State;
 use crate::volumes::{claim, ties};
 
@@ -39,9 +42,36 @@ impl Guests {
             .map_or(&[], Vec::as_slice)
     }
 
+    /// Replaces the provider of a waiting task, if some guest cannot run on the provider's node, and another node suits them all.
+    pub(crate) fn move_provider(&self, draft: &mut Draft, guest: &Task) -> Option<()> {
+        let provider = running_provider(draft, guest)?.clone();
+        let service = draft.get::<Service>(provider.service)?.clone();
+        let members = self
+            .get(service.spec.name.as_str())
+            .iter()
+            .chain([&service]);
+        let needs = Vec::from_iter(members.flat_map(|member| needs(draft, member)));
+        let is_open = |node: &Node| {
+            node.spec.availability == Availability::Active && node.status.state == NodeState::Ready
+        };
+        let is_misplaced = !meets(draft.get::<Node>(provider.node?)?, &needs);
+        (is_misplaced
+            && draft
+                .all::<Node>()
+                .any(|node| is_open(node) && meets(node, &needs)))
+        .then(|| {
+            draft.change(provider.id, |task: &mut Task| {
+                task.desired = TaskState::Shutdown
+            });
+            let mut next = NewTasks::of(&service).task(draft, provider.slot);
+            next.desired = TaskState::Ready;
+            draft.put(next);
+        })
+    }
+
     /// A task as the scheduler has to place it: with the ties of its service, and where the others in its namespace can run.
-    /// `None` if that adds no constraint.
-    pub(crate) fn constrained(&self, state: &State, task: &Task) -> Option<Task> {
+    /// With a `node`, only there. `None` if that adds no constraint.
+    pub(crate) fn constrained(&self, state: &State, task: &Task, node: Option<Id>) -> Option<Task> {
         let tied = ties::constrained(state, task);
         let mut added = Vec::new();
         let provider = task
@@ -55,8 +85,7 @@ impl Guests {
                 added.extend(needs(state, other));
             }
         }
-        let running = running_provider(state, task).and_then(|provider| provider.node);
-        added.extend(running.and_then(|node| on_active(state, node)));
+        added.extend(node.and_then(|node| on_active(state, node)));
         if added.is_empty() {
             return tied;
         }
@@ -103,7 +132,11 @@ fn on_active(state: &State, node: Id) -> Option<Constraint> {
 pub(crate) fn running_provider<'a>(state: &'a State, guest: &Task) -> Option<&'a Arc<Task>> {
     let provider = state.named::<Service>(guest.spec.network_provider()?)?;
     let tasks = state.tasks_of(provider.id);
-    let running = tasks.filter(|task| task.is_wanted() && task.status.state == TaskState::Running);
+    let running = tasks.filter(|task| {
+        task.is_wanted()
+            && task.status.state == TaskState::Running
+            && task.status.message != TaskStatus::STOPPING
+    });
     running.max_by_key(|task| task.age())
 }
 

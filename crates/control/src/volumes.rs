@@ -23,6 +23,19 @@ use crate::object::{
 };
 use crate::state::State;
 
+/// The global services and those with replicas that mount a volume, each with whether it writes. No record lists them.
+pub fn sharers<'a>(
+    state: &'a State,
+    volume: &'a Volume,
+) -> impl Iterator<Item = (&'a Arc<Service>, bool)> {
+    state.all::<Service>().filter_map(|service| {
+        let same = claim::shared(service)
+            .into_iter()
+            .filter(|it| it.name == volume.name);
+        Some((service, same.map(|it| it.writes).max()?))
+    })
+}
+
 /// Tasks with their claims, including ended ones, by the names of the volumes.
 pub(crate) fn claimants(state: &State) -> BTreeMap<String, Vec<(Arc<Task>, Claim)>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();

@@ -158,8 +158,8 @@ pub struct Dataplane {
     /// Results of the direct return test by node.
     direct: BTreeMap<IpAddr, DirectReturn>,
     startup_finished: bool,
-    /// It stays set: policies come and go with their VPN, and each switch of masquerading resets connections.
-    has_seen_ipsec: bool,
+    /// Whether the host has had an IPsec policy, or a task an outbound address. It stays set: both come and go, and each switch of masquerading resets connections.
+    keeps_nftables: bool,
     flow_capacity: u32,
     /// The running removal of expired masqueraded connections, which returns the entries that are left.
     expiry: tokio::task::JoinSet<Option<usize>>,
@@ -454,11 +454,10 @@ impl Dataplane {
         let mut facts = node
             .facts(&self.names, &self.record, nodes)
             .map_err(problem)?;
-        self.has_seen_ipsec |=
-            desired.masquerade.is_some() && has_outgoing_ipsec().map_err(problem)?;
+        self.keeps_nftables |= desired.masquerade.is_some()
+            && (!desired.outbound.is_empty() || has_outgoing_ipsec().map_err(problem)?);
         if desired.masquerade.is_some()
-            && !self.has_seen_ipsec
-            && desired.outbound.is_empty()
+            && !self.keeps_nftables
             && self.maps.masqueraded.capacity() > 1
         {
             let underlay = lower::underlay(desired, &facts).ok().map(|it| it.interface);

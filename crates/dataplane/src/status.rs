@@ -144,7 +144,23 @@ pub(crate) fn port_warnings(
             "`masquerade = \"nftables\"`",
         )
     });
+    let own = facts.uplinks.values().flat_map(|uplink| &uplink.addresses);
+    let own = BTreeSet::from_iter(own.chain(&facts.loopback.addresses));
+    let lacking = BTreeSet::from_iter(
+        desired
+            .outbound
+            .values()
+            .filter(|address| !own.contains(address)),
+    );
+    let lacking = lacking.into_iter().map(|address| {
+        Problem::new(
+            ProblemCode::Desired,
+            format!("tasks of this node have the outbound address {address}, which the node lacks, so they get no replies from the outside"),
+            "that address on this node, or a constraint for the node that has it",
+        )
+    });
     missing
+        .chain(lacking)
         .chain(ports::report_conflicts(desired, of_kernel))
         .chain(direct_return::problems(desired, facts))
         .chain(by_nftables)

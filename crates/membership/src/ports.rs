@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use model::{Port, Protocol};
 use nix::ifaddrs::getifaddrs;
+use nix::sys::socket::{setsockopt, sockopt::TcpMaxSeg};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::sleep;
 
@@ -19,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Opens a listener for other nodes. Its connections pass a path of 1,280 bytes on which ICMP is filtered.
 pub(crate) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let listener = TcpListener::bind(address).await?;
-    socket2::SockRef::from(&listener).set_tcp_mss(model::CONTROL_SEGMENT)?;
+    setsockopt(&listener, TcpMaxSeg, &model::CONTROL_SEGMENT)?;
     Ok(listener)
 }
 

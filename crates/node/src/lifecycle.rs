@@ -71,6 +71,8 @@ enum Phase {
         is_serving: bool,
     },
     Draining(Process),
+    /// Is to stop as soon as [`Request::has_guests`] ends.
+    AwaitingGuests(Process, Cause),
     Stopping {
         cause: Cause,
         /// `None` once SIGKILL has been sent.
@@ -290,6 +292,7 @@ impl Lifecycle {
             ) if stop.signal == Some(Signal::KILL) => {
                 self.signal(cause, Signal::KILL, now);
             }
+            (&Phase::AwaitingGuests(process, cause), _) => self.stop(process, cause, now),
             (Phase::Backoff { .. }, Some(_)) => self.finish(End::Cancelled),
             (
                 &Phase::Preparing {
@@ -396,6 +399,10 @@ impl Lifecycle {
     }
 
     fn stop(&mut self, process: Process, cause: Cause, now: Instant) {
+        if self.request.has_guests {
+            self.phase = Phase::AwaitingGuests(process, cause);
+            return;
+        }
         let stop = self.request.stop.unwrap_or_default();
         let grace = stop.grace.unwrap_or(process.stop_grace);
         self.effects.push_back(Effect::Cancel);
@@ -412,13 +419,14 @@ impl Lifecycle {
     }
 
     fn exited(&mut self, exit: Exit, is_oom: bool) {
-        let cause = if let Phase::Stopping { cause, .. } = self.phase {
-            cause
-        } else if let Phase::Running { .. } | Phase::Draining(_) = self.phase {
-            Cause::Itself
-        } else {
-            return;
-        };
+        let cause =
+            if let Phase::Stopping { cause, .. } | Phase::AwaitingGuests(_, cause) = self.phase {
+                cause
+            } else if let Phase::Running { .. } | Phase::Draining(_) = self.phase {
+                Cause::Itself
+            } else {
+                return;
+            };
         self.clean(End::Exited {
             exit,
             is_oom,

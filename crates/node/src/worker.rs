@@ -11,6 +11,7 @@ pub(crate) mod directories;
 mod files;
 mod part;
 mod policy;
+mod statuses;
 mod steps;
 pub(crate) mod unnamed;
 pub(crate) mod writers;
@@ -103,6 +104,8 @@ struct Known {
     request: watch::Sender<Request>,
     addresses: watch::Sender<Vec<IpAddr>>,
     status: TaskStatus,
+    /// [`Task::network_of`], which outlasts the task's place in the assignment.
+    provider: Option<Id>,
 }
 
 impl Worker {
@@ -176,7 +179,7 @@ impl Worker {
                     while let Ok((task, status)) = heard.try_recv() {
                         self.note(task, status).await;
                     }
-                    if self.assignment.tasks().any(|task| task.network_of.is_some()) {
+                    if self.tasks.values().any(|known| known.provider.is_some() || known.request.borrow().has_guests) {
                         self.update_requests();
                     }
                     self.publish();
@@ -237,7 +240,7 @@ impl Worker {
 
     async fn shut_down(&mut self) {
         for task in self.tasks.keys().copied().collect::<Vec<_>>() {
-            self.note(task, steps::stopping()).await;
+            self.note(task, statuses::stopping()).await;
         }
         self.publish();
         self.update_requests();
@@ -245,15 +248,16 @@ impl Worker {
 
     fn update_requests(&mut self) {
         let (problems, is_shutting_down) = (self.problems(), self.is_shutting_down());
-        let is_live = |id| {
-            self.tasks
-                .get(&id)
-                .is_some_and(|known| !known.status.state.has_ended())
-        };
-        let guests = self.assignment.tasks().filter(|task| is_live(task.id));
-        let providers = BTreeSet::from_iter(guests.filter_map(|task| task.network_of));
+        let live = self
+            .tasks
+            .values()
+            .filter(|known| !known.status.state.has_ended());
+        let providers = BTreeSet::from_iter(live.filter_map(|known| known.provider));
         let stays = |id| {
-            is_live(id)
+            let is_up = |known: &Known| {
+                !known.status.state.has_ended() && known.status.message != TaskStatus::STOPPING
+            };
+            self.tasks.get(&id).is_some_and(is_up)
                 && self
                     .assignment
                     .get::<Task>(id)
@@ -266,14 +270,9 @@ impl Worker {
                 task.filter(|_| !is_shutting_down),
                 problems.get(id),
             );
-            // Guests end first: a VPN that stops gives its namespace the ordinary route back.
-            if task
-                .and_then(|task| task.network_of)
-                .is_some_and(|provider| !stays(provider))
-            {
+            next.has_guests = providers.contains(id);
+            if known.provider.is_some_and(|provider| !stays(provider)) {
                 next.stop = Some(Stop::default());
-            } else if providers.contains(id) {
-                next.stop = known.request.borrow().stop;
             }
             let is_serving =
                 known.status.state == TaskState::Running && known.request.borrow().stop.is_none();
@@ -305,6 +304,11 @@ impl Worker {
 
     fn begin(&mut self, task: &Arc<Task>, mut request: Request) {
         let (host, assignment) = (&self.host, &self.assignment);
+        // After a restart of netd, a provider may be adopted before its guests.
+        request.has_guests = self.found.contains(&task.id)
+            && assignment
+                .tasks()
+                .any(|other| other.network_of == Some(task.id));
         let has_process = task.slot.has_service();
         let is_found = self.found.remove(&task.id);
         let running = is_found.then(|| host.executor.find(task.id)).flatten();
@@ -359,6 +363,7 @@ impl Worker {
                 request,
                 addresses,
                 status,
+                provider: task.network_of,
             },
         );
         self.lives.spawn(driver::drive(life, steps, requests));
@@ -475,6 +480,7 @@ fn request(assignment: &Assignment, task: Option<&Task>, problem: Option<&String
         may_start: desired >= TaskState::Running && is_granted,
         stop: (desired >= TaskState::Shutdown).then(Stop::default),
         problem: problem.cloned(),
+        has_guests: false,
     }
 }
 

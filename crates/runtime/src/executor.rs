@@ -38,6 +38,9 @@ pub struct Executor {
     settings: NodeSettings,
 }
 
+/// The name of `/etc/resolv.conf` among the files of a task.
+const RESOLVER: &str = "resolv.conf";
+
 /// What a task is started with. Templates in its spec have been filled in.
 #[derive(Clone, Debug)]
 pub struct TaskFiles {
@@ -72,6 +75,8 @@ pub struct Keeping {
     pub pid_namespace_of: Option<i32>,
     /// The first process of the container whose IPC namespace and `/dev/shm` it joins.
     pub ipc_namespace_of: Option<i32>,
+    /// The running task whose `/etc/resolv.conf` it shares. A VPN rewrites that file for all programs in its network namespace.
+    pub resolver_of: Option<Id>,
 }
 
 impl TaskFiles {
@@ -458,7 +463,20 @@ fn private(directory: &Path) -> io::Result<()> {
 
 /// Writes all that the shim reads.
 fn write(executor: &Executor, directory: &Path, files: &TaskFiles) -> Result<(), Error> {
-    let mounts = write_files(directory, files).map_err(to("write the task's files"))?;
+    let mut mounts = write_files(directory, files).map_err(to("write the task's files"))?;
+    if let Some(provider) = files.keeping.resolver_of {
+        let source = executor
+            .running(provider)
+            .directory()
+            .join(FILES)
+            .join(RESOLVER);
+        fs::metadata(&source)
+            .map_err(to("share the provider's resolv.conf; restart that service"))?;
+        mounts.push(Mount {
+            source,
+            target: Path::new("/etc").join(RESOLVER),
+        });
+    }
     let mut task = task(files);
     if let Some(settings) = &files.process.container {
         for warning in executor.check(&files.process, &files.resources)? {
@@ -510,6 +528,9 @@ fn write_files(directory: &Path, files: &TaskFiles) -> io::Result<Vec<Mount>> {
                 private(&place)?;
                 source = place.join("hostname");
             }
+        }
+        if file.path == Path::new("/etc").join(RESOLVER) && !memory.join(RESOLVER).exists() {
+            source = memory.join(RESOLVER);
         }
         write_file(&source, file)?;
         let target = file.path.clone();

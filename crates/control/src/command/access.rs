@@ -173,11 +173,14 @@ impl<'a> Access<'a> {
             let (had, has) = (self.spec.clients(old), next.spec.clients(new));
             let [gains, loses] = [!had.covers(&has), !has.covers(&had)];
             // `--publish-add` replaces a list, where an operator may have meant to add to it.
-            if gains && has.is_empty() {
+            if gains && has.is_empty() && new.addresses.is_empty() {
                 texts.push(format!(
                     "{port} loses its list of clients, and is open to all"
                 ));
-            } else if !had.is_empty() && (gains && loses || replaces_all && (gains || loses)) {
+            } else if !had.is_empty()
+                && !has.is_empty()
+                && (gains && loses || replaces_all && (gains || loses))
+            {
                 texts.push(format!("{port} admits {has} in place of {had}"));
             }
             match (self.spec.rate(old), next.spec.rate(new)) {

@@ -41,7 +41,7 @@ macro_rules! codes {
 
 codes! {
     DroppedAddress "dropped-address" Refusal
-        "Docker's client would drop the fixed address of a stack's service."
+        "Docker's client would drop the fixed address of a stack's service, or the network that it shares."
         "Deploy the stack with netctl.";
     DroppedRestriction "dropped-restriction" Refusal
         "The request lacks a restricting label that the service or network has."

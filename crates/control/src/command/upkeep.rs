@@ -140,7 +140,7 @@ pub fn enable_backups(
     if is_other {
         check_restored(draft)?;
         backups.images = None;
-        // Whoever has read the earlier repository of the state knows the seed.
+        // Each reader of the earlier repository of the state knows the seed.
         backups.key_seed = backups.key_seed.map(|_| draft.new_unlock_key());
         backups.repositories.values_mut().for_each(String::clear);
         let known = backups

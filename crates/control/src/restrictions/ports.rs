@@ -48,15 +48,39 @@ impl Limits {
         self.from.is_empty() && self.rate.is_none() && self.addresses.is_empty()
     }
 
+    /// These limits on only those addresses that an `earlier` release has had, too. Without a common one, only the node itself is left.
+    fn narrowed_to(self, earlier: &Self) -> Self {
+        let common = match (self.addresses.is_empty(), earlier.addresses.is_empty()) {
+            (true, _) => return self,
+            (false, true) if !earlier.from.is_loopback() => return self,
+            (false, _) => &self.addresses & &earlier.addresses,
+        };
+        let from = if common.is_empty() {
+            Sources::loopback()
+        } else {
+            self.from
+        };
+        Self {
+            from,
+            addresses: common,
+            ..self
+        }
+    }
+
     /// These limits with the changes that a request has `stated`.
     pub(crate) fn changed_by(&self, stated: &Self) -> Self {
+        // `127.0.0.1:` in a file is stored as an allowlist. It and another address replace each other.
+        let leaves_localhost =
+            self.from.is_loopback() && self.addresses.is_empty() && !stated.addresses.is_empty();
         let from = match &stated.from {
+            from if from.is_empty() && leaves_localhost => Sources::default(),
             from if from.is_empty() => self.from.clone(),
             from if *from == Sources::everyone() => Sources::default(),
             from => from.clone(),
         };
         let rate = stated.rate.or(self.rate).filter(|rate| *rate != Rate::NONE);
         let addresses = match &stated.addresses {
+            addresses if addresses.is_empty() && stated.from.is_loopback() => BTreeSet::new(),
             addresses if addresses.is_empty() => self.addresses.clone(),
             addresses if addresses.iter().any(IpAddr::is_unspecified) => BTreeSet::new(),
             addresses => addresses.clone(),
@@ -197,7 +221,7 @@ pub(super) fn guard_targets(
         .endpoint
         .ports
         .iter_mut()
-        .filter(|port| port.addresses.is_empty())
+        .filter(|port| port.addresses.is_empty() && !port.from.is_loopback())
     {
         let ports = present.endpoint.ports.iter();
         let ways =
@@ -231,9 +255,12 @@ pub(super) fn guard_targets(
     }
 }
 
-/// Gives the ports of an earlier spec their present rules.
+/// Gives the ports of an earlier spec their present rules, without the addresses that have been added since.
 pub(super) fn restore(state: &State, present: Option<&Service>, earlier: &mut ServiceSpec) {
-    settle(state, present, earlier, Option::unwrap_or);
+    settle(state, present, earlier, |rule, earlier| match rule {
+        Some(rule) => rule.narrowed_to(&earlier),
+        None => earlier,
+    });
 }
 
 /// Moves rules between the ports of a service and their records, when it is created, changed or removed.
@@ -290,4 +317,31 @@ fn forget(draft: &mut Draft, numbers: &BTreeSet<Number>) {
     format9::forget_port_rules(draft, |port| {
         number(port).is_some_and(|own| numbers.contains(&own))
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rollback_closes_addresses_and_opens_none() {
+        let on = |hosts: &[u8]| Limits {
+            addresses: hosts.iter().map(|host| [192, 0, 2, *host].into()).collect(),
+            ..Limits::default()
+        };
+        let localhost = Limits {
+            from: Sources::loopback(),
+            ..Limits::default()
+        };
+        for (present, earlier, expected) in [
+            (on(&[1, 2]), on(&[1]), on(&[1])),
+            (on(&[1]), on(&[1, 2]), on(&[1])),
+            (on(&[1]), on(&[]), on(&[1])),
+            (on(&[1]), on(&[2]), localhost.clone()),
+            (on(&[1]), localhost.clone(), localhost.clone()),
+            (localhost.clone(), on(&[1]), localhost),
+        ] {
+            assert_eq!(present.narrowed_to(&earlier), expected, "{earlier:?}");
+        }
+    }
 }

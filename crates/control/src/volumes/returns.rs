@@ -76,7 +76,7 @@ fn doubts(state: &State, volume: &Volume) -> BTreeSet<String> {
         .filter(|host| state.node_named(host).is_some())
         .cloned();
     // The tasks of a global service have made a copy on each node. Only a marked one counts then, as a contender.
-    let is_shared = crate::backups::sharers(state, volume).next().is_some();
+    let is_shared = super::sharers(state, volume).next().is_some();
     let holders = state.all::<NodeVolumes>().filter(|listed| {
         !is_shared
             && Some(listed.id) != volume.returned

@@ -90,7 +90,7 @@ impl Dataplane {
             next_hops: NextHopCache::open().map_err(refused)?,
             direct: BTreeMap::new(),
             startup_finished: false,
-            has_seen_ipsec: false,
+            keeps_nftables: false,
             flow_capacity: settings.flow_capacity.unwrap_or(bpf::DEFAULT_FLOWS),
             expiry: tokio::task::JoinSet::new(),
             masqueraded: 0,

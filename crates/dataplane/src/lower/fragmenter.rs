@@ -12,6 +12,9 @@ use crate::kernel_state::{End, Pair, Route};
 use crate::names::{LinkName, mac_of};
 use crate::tables::LinkRef;
 
+/// The routing table that comes before all rules of the host. A VPN's default route must not get the unencrypted packets.
+const LOCAL_TABLE: u32 = 255;
+
 /// The first address of the block; `None` if this node sends no VXLAN over IPv6. The encrypted underlay is IPv6.
 pub(super) fn block(desired: &Desired, facts: &Facts) -> Option<Ipv4Addr> {
     (desired.address.is_ipv6() || !desired.encryption.networks.is_empty())
@@ -22,7 +25,7 @@ pub(super) fn pair(desired: &Desired, facts: &Facts) -> Option<(LinkName, Pair)>
     let block = block(desired, facts)?;
     let address = |offset| IpAddr::from(Ipv4Addr::from_bits(block.to_bits() | offset));
     let route = Route {
-        table: Route::MAIN,
+        table: LOCAL_TABLE,
         destination: IpNetwork::new(block.into(), PREFIX).ok()?,
         gateway: Some(address(NEXT_HOP)),
         source: None,

@@ -10,7 +10,7 @@ use super::{BadObjectName, Labels, parse_name};
 use crate::subnet::{NetworkError, check_mtu, fault};
 use crate::{BadVni, Family, NetworkName, PerFamily, Vni};
 
-/// A network as somebody wants it.
+/// The specification of a network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkSpec {
     /// Unique in the cluster.

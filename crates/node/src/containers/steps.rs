@@ -209,6 +209,7 @@ impl Steps for ContainerSteps {
             resources,
             root,
             keeping: Keeping {
+                resolver_of: None,
                 changes: Some(record::changes(&container.directory)),
                 has_input: record.spec.open_stdin,
                 awaits_client: true,

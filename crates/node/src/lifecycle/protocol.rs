@@ -31,6 +31,9 @@ pub(crate) struct Request {
     pub(crate) stop: Option<Stop>,
     /// The reason why the node cannot apply the workload's network.
     pub(crate) problem: Option<String>,
+    /// Whether other tasks still run in its network namespace. It gets no signal until they have ended: a VPN that stops would
+    /// give them the ordinary route.
+    pub(crate) has_guests: bool,
 }
 
 /// A request to end for good. The defaults are those of the workload.

@@ -93,7 +93,7 @@ pub(super) fn files(
         let hostname = process.hostname.as_deref().unwrap_or_default();
         files.push(hostname_file(hostname));
     }
-    if !is_on_host {
+    if !is_on_host && task.network_of.is_none() {
         files.push(resolver(process.container.as_deref()));
     }
     let has_input = process.container.as_ref().is_some_and(|it| it.has_input);
@@ -110,6 +110,7 @@ pub(super) fn files(
         root: None,
         keeping: Keeping {
             has_input,
+            resolver_of: task.network_of,
             ..Keeping::default()
         },
     })
@@ -293,7 +294,12 @@ pub(super) fn add_hosts(files: &mut TaskFiles, assignment: &Assignment, node: Ip
         let network = assignment.get::<Network>(it.network);
         network.is_some_and(|network| network.spec.ingress)
     };
-    let task = assignment.get::<Task>(files.id).into_iter();
+    let provider = assignment
+        .get::<Task>(files.id)
+        .and_then(|task| task.network_of);
+    let task = assignment
+        .get::<Task>(provider.unwrap_or(files.id))
+        .into_iter();
     let (ingress, others): (Vec<_>, Vec<_>) =
         task.flat_map(|it| &it.attachments).partition(is_ingress);
     let mut addresses = Vec::from_iter(others.into_iter().flat_map(|it| it.addresses.clone()));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use control::{Service, Slot, Task, TaskState, TaskStatus};
 use model::{Id, spec};
-use runtime::{Condition, Executor, Exit, MountedVolume, Root, Running, TaskFiles};
+use runtime::{Condition, Executor, MountedVolume, Root, Running, TaskFiles};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
@@ -17,6 +17,7 @@ use tracing::warn;
 
 use super::files::etc::node_address;
 use super::files::{Unfit, add_hosts, open_volumes};
+use super::statuses::{ended, status, stopping};
 use super::{Host, Interruption, dependencies, directories, unnamed, writers};
 use crate::description;
 
@@ -32,9 +33,6 @@ const ROUND_TRIPS: u32 = 4;
 const MAX_REST: Duration = Duration::from_millis(500);
 /// How long a drain waits for live nodes, which may be busy with a large change.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The error of a task that has exceeded its memory limit.
-const OUT_OF_MEMORY: &str = "task: out of memory";
 
 /// Most bytes of the check's output in that message, which goes into the Raft log.
 const MAX_CHECK_OUTPUT: usize = 512;
@@ -555,53 +553,4 @@ impl TaskSteps {
             }
         }
     }
-}
-
-fn status(state: TaskState, message: &str) -> TaskStatus {
-    TaskStatus {
-        state,
-        message: message.to_owned(),
-        ..TaskStatus::default()
-    }
-}
-
-/// The status that makes a task critical in the catalog, though managers want it to run.
-pub(super) fn stopping() -> TaskStatus {
-    status(TaskState::Running, TaskStatus::STOPPING)
-}
-
-/// The final status of a task.
-fn ended(end: End) -> TaskStatus {
-    let with_error = |state: TaskState, error| TaskStatus {
-        error,
-        ..status(state, state.as_str())
-    };
-    let failed = |error: &str| with_error(TaskState::Failed, error.to_owned());
-    let (exit, is_oom, cause) = match end {
-        End::Cancelled => return status(TaskState::Shutdown, "shutdown"),
-        End::Rejected(error) => return with_error(TaskState::Rejected, error),
-        End::Lost => return failed("nothing is left of it on its node"),
-        End::Exited {
-            exit,
-            is_oom,
-            cause,
-        } => (exit, is_oom, cause),
-    };
-    let status = match (cause, &exit) {
-        (Cause::Stopped, _) => status(TaskState::Shutdown, "shutdown"),
-        (Cause::Unhealthy, _) => failed("unhealthy container"),
-        (Cause::Itself, Exit::Code(0)) => status(TaskState::Complete, "finished"),
-        (Cause::Itself, Exit::Failed(reason)) => failed(reason),
-        (Cause::Itself, _) if is_oom => failed(OUT_OF_MEMORY),
-        (Cause::Itself, _) => {
-            let code = exit.shell_code().unwrap_or_default();
-            failed(&format!("task: non-zero exit ({code})"))
-        }
-    };
-    let exit = match exit {
-        Exit::Code(code) => Some(code),
-        Exit::Signal(signal) => Some(-signal),
-        Exit::Failed(_) => None,
-    };
-    TaskStatus { exit, ..status }
 }

@@ -43,4 +43,6 @@ client, (address, _) = socket.create_server(("", 8025)).accept()
 client.send(address.encode())' &
 eventually prints "$second" inside shop_web nc "$(outside_address)" 8025
 wait
+ip -n "$LAB-n1" address delete "$second/24" dev eth0
+eventually prints "*outbound address $second, which the node lacks*" api n1 /netd/v1/status
 refuses 'is not a unicast address' docker network create --driver overlay --opt com.docker.network.host_ipv4=::1 wrong

@@ -249,18 +249,21 @@ fn second_writers(state: &State, proposal: &Proposal, verb: &Verb<'_>) -> Vec<Fi
     refusals
 }
 
-/// `docker stack deploy` reads the same file without its addresses. `docker service update` keeps the label that has them.
+/// `docker stack deploy` reads the same file without its addresses and its `network_mode`. `docker service update` keeps the labels
+/// that have them.
 fn dropped_address(proposal: &Proposal) -> Option<Finding> {
     let (spec, present) = (&proposal.spec, &proposal.present.as_ref()?.spec);
-    let addresses = present.task.process.labels.get(ServiceSpec::ADDRESSES)?;
-    let is_dropped = !spec
-        .task
-        .process
-        .labels
-        .contains_key(ServiceSpec::ADDRESSES);
-    (is_dropped && proposal.is_of_docker() && stack_of(&spec.labels).is_some()).then(|| {
+    let settings = [
+        (ServiceSpec::ADDRESSES, "the fixed address"),
+        (ServiceSpec::NETWORK_OF, "the network of"),
+    ];
+    let (noun, value) = settings.into_iter().find_map(|(label, noun)| {
+        let value = present.task.process.labels.get(label)?;
+        (!spec.task.process.labels.contains_key(label)).then_some((noun, value))
+    })?;
+    (proposal.is_of_docker() && stack_of(&spec.labels).is_some()).then(|| {
         Code::DroppedAddress.with(format!(
-            "service {} has the fixed address {addresses}, which `docker stack deploy` would not keep: use `netctl stack deploy`",
+            "service {} has {noun} {value}, which `docker stack deploy` would not keep: use `netctl stack deploy`",
             spec.name
         ))
     })

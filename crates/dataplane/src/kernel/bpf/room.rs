@@ -1,5 +1,7 @@
 //! Keeps room in the map of established flows, for every task and port.
 
+use std::collections::BTreeMap;
+
 use abi::{Flow, FlowKey, FlowState, Load, Seen, SharedMap, protocol};
 
 use super::flows::{flow_entries, opposite_key, owns_state};
@@ -47,6 +49,7 @@ impl Maps {
     /// Returns the number of entries that it has added.
     fn promote_idle(&self, free: usize, now: u64) -> Result<usize, TableError> {
         let (mut moved, mut opened) = (Vec::new(), Loads::new());
+        let (allowance, mut added) = (SharedMap::allowance(free), BTreeMap::new());
         for (key, flow) in flow_entries(&self.embryos)? {
             let seen = Seen(flow.seen);
             let is_due = if key.protocol == protocol::TCP {
@@ -61,6 +64,11 @@ impl Maps {
             {
                 continue;
             }
+            let count = added.entry(flow.holder()).or_insert(0);
+            if *count >= allowance {
+                continue;
+            }
+            *count += 1;
             moved.push((key, flow));
             if flow.seen & Seen::SINGLE == 0 {
                 let other = opposite_key(&key, &flow);

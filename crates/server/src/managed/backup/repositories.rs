@@ -194,7 +194,7 @@ impl BackupSession {
     /// Opens a repository for a new backup, after creating it if it is not known to exist.
     pub(super) async fn prepare(&self, path: &str) -> Result<Repository, Refusal> {
         let repository = self.repository(path)?;
-        // After a failure, nobody could list a repository that only a later entry names.
+        // After a failure, no manager could list a repository that only a later entry names.
         self.change(|backups| {
             backups.repositories.entry(path.to_owned()).or_default();
         })

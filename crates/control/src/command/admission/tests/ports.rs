@@ -115,6 +115,10 @@ fn the_address_of_a_port_is_part_of_its_rule() {
     world.remove(id);
     let id = world.run(publishing(plain("web"), 80, ""));
     assert_eq!(addresses(&world, id), 1);
+    world.run(publishing(plain("web"), 80, "127.0.0.0/8"));
+    assert_eq!(addresses(&world, id), 0);
+    world.run(on([100, 64, 0, 1], 80));
+    assert_eq!((addresses(&world, id), &*clients(&world, id)), (1, "all"));
     world.run(on([0, 0, 0, 0], 80));
     assert_eq!(addresses(&world, id), 0);
 }
