@@ -115,13 +115,19 @@ impl Migration {
         group: &Group,
         step: impl Fn(&VolumeCopy, Option<String>) -> Step,
     ) -> Result<()> {
-        let hold = async |copy: &VolumeCopy| {
-            let node = &survey.machine(&copy.node)?.node;
-            let fault: Option<String> = self.on(node, step(copy, user_of(copy, group))).await?;
-            Ok::<_, Error>(fault.map(|it| exposure(&copy.node, &it)))
+        let volumes = group.volumes();
+        // A node's first holder imports their image, and containerd's image store refuses two such imports at once.
+        let hold_in_turn = async |name: &str| {
+            let (node, mut faults) = (&survey.machine(name)?.node, Vec::new());
+            for copy in volumes.iter().filter(|copy| copy.node == name) {
+                let fault: Option<String> = self.on(node, step(copy, user_of(copy, group))).await?;
+                faults.extend(fault.map(|cause| exposure(name, &cause)));
+            }
+            Ok::<_, Error>(faults)
         };
+        let nodes = BTreeSet::from_iter(volumes.iter().map(|copy| copy.node.as_str()));
+        let faults = try_join_all(nodes.into_iter().map(hold_in_turn)).await?;
         let mut remarks = Remarks::default();
-        let faults = try_join_all(group.volumes().into_iter().map(hold)).await?;
         for reason in faults.into_iter().flatten() {
             remarks.add(Code::Prunes, reason);
         }

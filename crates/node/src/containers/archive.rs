@@ -522,7 +522,9 @@ impl Containers {
             let container = self.lookup(id).ok()?;
             let process = container.process().ok()?;
             let status = process.status().ok()?;
-            (status.pid.is_some() && status.end.is_none()).then_some((container, process))
+            // After a power cut, the status shows no end.
+            let runs = status.pid.is_some() && status.end.is_none() && process.has_shim();
+            runs.then_some((container, process))
         };
         Ok(users.iter().filter_map(running).collect())
     }

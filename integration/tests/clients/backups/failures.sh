@@ -37,6 +37,15 @@ eventually netctl backup now
 prints 2 count netctl backup ls -q data
 netctl backup status >&2
 
+# A backup waits for a node that is not down yet, as after a power cut.
+netctl cluster update --dispatcher-heartbeat 1m >&2
+daemon kill n2
+netctl backup now data >&2 &
+eventually prints '*data*' sh -c "$PROGRAMS/netctl --socket n1.sock backup status | grep -e running -e pending"
+daemon start n2
+wait $!
+netctl cluster update --dispatcher-heartbeat 5s >&2
+
 mkdir device
 create device --label netd.backup.command=false --mount src=other,dst=/other,volume-label=netd.scope=node \
     --mount "src=device,dst=/data,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=$PWD/device" web:1

@@ -14,7 +14,7 @@ use control::command::UpkeepRefusal;
 use control::{BackupRecord, BackupSettings, Backups, Cluster, GoodBackup, Secret, State, Time};
 use model::Id;
 use raft::Manager;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::ThisNode;
 use crate::backup::{failed, open};
@@ -23,6 +23,8 @@ use crate::refusal::Refusal;
 
 /// A node reports its activity twice a second.
 const SILENCE: Duration = Duration::from_secs(30);
+/// Time between two attempts to reach a node.
+const NEXT_QUESTION: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Debug)]
 pub(super) struct BackupSession {
@@ -112,16 +114,38 @@ impl BackupSession {
         Ok(self.lease(node, step).await?.0)
     }
 
-    /// The same, with the feed, for as long as which the node keeps the result.
+    /// Waits until a node answers or is down. After a power cut, a missed backup is due before the nodes have found the leader.
+    async fn wait_for_node(&self, node: Id) -> Result<(), Refusal> {
+        let (name, api) = (self.state.node_name(node), api_of(&self.agent, node));
+        let answered = async {
+            while api.host().await.is_err() {
+                sleep(NEXT_QUESTION).await;
+            }
+        };
+        let down = async {
+            while let (index, state) = self.manager.indexed_state()
+                && !state.is_down(node)
+            {
+                drop(state);
+                self.manager.changed(index).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = down => Err(failed(format!("node {name} is down"))),
+            () = answered => Ok(()),
+            () = sleep(SILENCE) => Err(failed(format!("node {name} does not answer"))),
+        }
+    }
+
+    /// The same as [`Self::ask`], with the feed, for as long as which the node keeps the result.
     pub(super) async fn lease(
         &self,
         node: Id,
         step: BackupStep,
     ) -> Result<(BackupOutcome, Feed<BackupEvent>), Refusal> {
         let (name, settings) = (self.state.node_name(node), &self.backups.settings);
-        if self.state.is_down(node) {
-            return Err(failed(format!("node {name} is down")));
-        }
+        self.wait_for_node(node).await?;
         let paths = match &step {
             BackupStep::Save(all) => {
                 Vec::from_iter(all.iter().map(|volume| volume.repository.as_str()))
