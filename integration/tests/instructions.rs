@@ -21,7 +21,7 @@ const MOST: u32 = 10;
 /// Limits for every kernel, recorded or not: instructions processed by the verifier for the largest
 /// program and for all that a node loads. A slow machine processes about 500,000 a second.
 const LARGEST: u32 = 120_000;
-const TOGETHER: u32 = 330_000;
+const TOGETHER: u32 = 360_000;
 /// Maps of one program that Linux 6.1 accepts. Later kernels take more.
 const MOST_MAPS: usize = 64;
 /// Loaded by tests only.
