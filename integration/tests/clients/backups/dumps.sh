@@ -6,10 +6,15 @@ refuses 'needs a health check' create dumped --label netd.backup.load=cat web:1
 create dumped --constraint node.hostname==n3 --mount src=dumped,dst=/data --label 'netd.backup.load=cat >/data/loaded' \
     --health-cmd true --health-interval 1s web:1
 runs dumped 1
-for case in 'echo half; exit 3=status: 3' 'false | gzip=status: 1' 'true=written nothing' 'sleep 99; true=has not ended'; do
+for case in 'echo half; exit 3=status: 3' 'false | gzip=status: 1' 'true=written nothing'; do
     update dumped --label-add "netd.backup.command=${case%=*}"
     refuses "${case#*=}" netctl backup now dumped
 done
+# Only the command that hangs has a short limit: on a busy machine, the other commands may be slow.
+update dumped --label-add 'netd.backup.command=sleep 1d; true'
+netctl backup enable --command-timeout 1s >&2
+refuses 'has not ended' netctl backup now dumped
+netctl backup enable --command-timeout 1h >&2
 eventually refuses '' inside dumped pidof sleep
 # Beside another writer no dump is made, so the command that hangs is not run.
 on n3 create --name beside -v dumped:/data web:1 true &>/dev/null

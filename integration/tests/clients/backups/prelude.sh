@@ -7,9 +7,10 @@ PATIENCE=$((3 * PATIENCE))
 export RESTIC_REPOSITORY=$PWD/repository RESTIC_PASSWORD=sesame RESTIC_CACHE_DIR=$PWD/cache
 echo sesame | netctl secret create password - >/dev/null
 
+# enable_backups [OPTION]...
 enable_backups() {
     netctl backup enable --repository "$RESTIC_REPOSITORY" --password-secret password --schedule manual \
-        --keep-last 2 --keep-daily 0 --keep-weekly 0 --keep-monthly 0 --command-timeout 8s
+        --keep-last 2 --keep-daily 0 --keep-weekly 0 --keep-monthly 0 "$@"
 }
 
 # stored PATH ARGUMENT...: plain restic with the operator's password, on one repository.
