@@ -5,6 +5,7 @@
 //! and its firewall table has the kernel track connections; and a bare one, which has neither.
 
 use anyhow::Result;
+use integration::command;
 use integration::lab::Family;
 use integration::lab::topology::{Port, Service, Topology};
 
@@ -41,6 +42,7 @@ const COMPARISONS: &[Comparison] = &[
     Comparison::new("remote-device", "remote by device", "host process"),
     Comparison::new("remote-bare", "remote", "process on a bare host"),
     Comparison::new("remote-nftables", "remote", "nftables remote"),
+    Comparison::new("ufw", "local behind ufw", "local"),
 ];
 
 const DIRECT: Comparison = Comparison::new("dsr", "remote, direct return", "host process");
@@ -67,6 +69,7 @@ pub(super) fn run(name: &'static str, work: Work, effort: &Effort) -> Result<Vec
         ("kfar", "n6"),
     ])?;
     let topology = topology(&fabric, work);
+    enable_ufw(&fabric, "n2")?;
     fabric.start(&topology)?;
     let relayed = without_netd(&fabric, work)?;
     fabric.ask_from("client")?;
@@ -132,6 +135,17 @@ fn topology(fabric: &Fabric, work: Work) -> Topology {
     topology
 }
 
+/// Gives a node ufw's default rules, and allows the other nodes and the clients of one port. The machine's own settings of ufw stay.
+fn enable_ufw(fabric: &Fabric, node: &str) -> Result<()> {
+    let (lab, peer) = (fabric.lab(), fabric.lab().vtep("n1")?);
+    let script = format!(
+        "mount -t tmpfs ufw /etc/ufw; cp /usr/share/ufw/iptables/* /usr/share/ufw/ufw.conf /etc/ufw/; mkdir /etc/ufw/applications.d
+        ufw allow from {peer}; ufw allow {FAR_PORT}/tcp; ufw --force enable"
+    );
+    let arguments = ["--mount", "sh", "-ec", &script];
+    command::run_inside(&lab.namespace(node), "unshare", &arguments).map(drop)
+}
+
 /// Makes the cluster without netd; whether it has haproxy.
 fn without_netd(fabric: &Fabric, work: Work) -> Result<bool> {
     routed::connect(fabric, ["n5", "n6"], &PODS)?;
@@ -150,6 +164,7 @@ fn without_netd(fabric: &Fabric, work: Work) -> Result<bool> {
 fn paths(fabric: &Fabric, work: Work) -> Result<Vec<Path>> {
     Ok(vec![
         path(fabric, "local", "n1", NEAR_PORT)?,
+        path(fabric, "local behind ufw", "n2", FAR_PORT)?,
         path(fabric, "host process", "n1", work.port())?,
         path(fabric, "remote", "n1", FAR_PORT)?,
         path(fabric, "remote by device", "n3", DEVICE_PORT)?,

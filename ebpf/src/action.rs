@@ -67,7 +67,7 @@ pub(crate) fn end(skb: Skb, observer: Observer, verdict: Result<Verdict, DropRea
             }
         }
     };
-    if trace::is_enabled() {
+    if trace::is_enabled() && decided.kind != decision::ASKED {
         return trace::record_and_finish(skb.raw(), observer as u32, decided.kind, decided.target);
     }
     decided.carry_out()
@@ -80,7 +80,7 @@ impl Decision {
         let ifindex = self.target;
         let result = match self.kind {
             // Not `TC_ACT_OK`: other programs on the hook run next.
-            decision::PASS => return TC_ACT_UNSPEC,
+            decision::PASS | decision::ASKED => return TC_ACT_UNSPEC,
             decision::REDIRECTED | decision::ROUTED => return TC_ACT_REDIRECT,
             // SAFETY: takes numbers only, and checks them.
             decision::PEER => unsafe { bpf_redirect_peer(ifindex, 0) },

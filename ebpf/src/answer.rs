@@ -27,7 +27,7 @@ pub(crate) use too_big::is_due as can_report_size;
 use crate::{
     deliver, drops, encapsulation,
     global::global,
-    maps::{ANSWERED, slot},
+    maps::{RARE, slot},
     node, rewrite,
     skb::Skb,
 };
@@ -180,7 +180,8 @@ fn quoted<const WORDS: usize>(skb: Skb) -> Result<&'static [u32; WORDS], DropRea
 /// The copy made by [`quoted`].
 #[inline(always)]
 fn quote<const WORDS: usize>() -> Result<&'static mut [u32; WORDS], DropReason> {
-    slot(&ANSWERED)?
+    slot(&RARE)?
+        .answered
         .first_chunk_mut()
         .ok_or(DropReason::Truncated)
 }

@@ -6,7 +6,7 @@ use abi::{DropReason, Fragment, FragmentKey, FragmentPorts, Header, NetId};
 
 use crate::{
     global::global,
-    maps::{FRAGMENTS, PIECE, slot},
+    maps::{FRAGMENTS, RARE, slot},
 };
 
 /// Stores the ports of a first fragment, or looks up those of a later one.
@@ -80,7 +80,7 @@ fn find_ports_here(net: NetId, header: &mut Header) -> Result<(), DropReason> {
 
 #[inline(always)]
 fn key(net: NetId, header: &Header) -> Result<&'static FragmentKey, DropReason> {
-    let key = slot(&PIECE)?;
+    let key = &mut slot(&RARE)?.fragment;
     *key = FragmentKey {
         net,
         id: header.fragment_id,

@@ -238,7 +238,7 @@ fn to_outside(
     if policy::confines(iface.flags, header) {
         return answer::reject(skb, header, DropReason::Policy, reply_path(skb, iface));
     }
-    let verdict = mesh::from_client(skb, settings, header, Client::Task(iface))?;
+    let verdict = mesh::from_client::<false>(skb, settings, header, Client::Task(iface))?;
     if verdict != Verdict::PASS || masquerade::ports().is_none() {
         return Ok(verdict);
     }

@@ -15,7 +15,7 @@ use crate::{
     answer, deliver,
     flows::{self, Translation},
     global::global,
-    maps::{BACKENDS, KeySlot, QUOTE, slot},
+    maps::{BACKENDS, KeySlot, RARE, slot},
     mesh::{self, Client},
     skb::{HelperRead, Skb},
 };
@@ -156,7 +156,7 @@ pub(crate) fn any_quote(skb: Skb, header: &Header) -> Option<&'static Quote> {
     if !header.is_error() {
         return None;
     }
-    let quote = slot(&QUOTE).ok()?;
+    let quote = &mut slot(&RARE).ok()?.quote;
     if read_quote(skb, header, quote) {
         Some(quote)
     } else {

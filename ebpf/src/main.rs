@@ -16,6 +16,7 @@ mod deliver;
 mod direct;
 mod drops;
 mod encapsulation;
+mod firewall;
 mod flows;
 mod fragments;
 mod from_overlay;
@@ -42,10 +43,13 @@ mod to_task;
 mod trace;
 mod vip;
 
-use abi::Observer;
+use abi::{Observer, protocol};
 use aya_ebpf::{
-    macros::{cgroup_sock, cgroup_sock_addr, classifier, sock_ops},
-    programs::{SockAddrContext, SockContext, SockOpsContext, TcContext},
+    EbpfContext as _,
+    macros::{cgroup_sock, cgroup_sock_addr, classifier, sk_lookup, sock_ops, socket_filter},
+    programs::{
+        SkBuffContext, SkLookupContext, SockAddrContext, SockContext, SockOpsContext, TcContext,
+    },
 };
 
 use crate::{skb::Skb, socket::Dial};
@@ -162,6 +166,26 @@ pub(crate) fn sock_release(context: SockContext) -> i32 {
 #[sock_ops]
 pub(crate) fn count_traffic(context: SockOpsContext) -> u32 {
     socket::traffic::run(&context)
+}
+
+/// The look-up of a listening socket in the node's namespace.
+#[sk_lookup]
+pub(crate) fn select_sink(context: SkLookupContext) -> u32 {
+    firewall::sink::select(&context)
+}
+
+/// The filter of the TCP sink, which keeps no byte.
+#[socket_filter]
+pub(crate) fn tcp_sink(context: SkBuffContext) -> i64 {
+    firewall::sink::admit(context.as_ptr().cast(), protocol::TCP);
+    0
+}
+
+/// The filter of the UDP sink, which keeps no byte.
+#[socket_filter]
+pub(crate) fn udp_sink(context: SkBuffContext) -> i64 {
+    firewall::sink::admit(context.as_ptr().cast(), protocol::UDP);
+    0
 }
 
 /// Encapsulates and decapsulates a frame, to test that the kernel supports it. Never attached.

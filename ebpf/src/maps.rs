@@ -187,11 +187,12 @@ pub(crate) enum KeySlot {
     Opened,
     Arrived,
     Quoted,
+    Asked,
 }
 
 /// One map for all of them: Linux 6.1 allows a program 64.
 #[btf_map]
-static KEYS: PerCpuArray<FlowKey, 6> = PerCpuArray::new();
+static KEYS: PerCpuArray<FlowKey, 7> = PerCpuArray::new();
 
 impl KeySlot {
     #[inline(always)]
@@ -200,11 +201,18 @@ impl KeySlot {
     }
 }
 
-#[btf_map]
-pub(crate) static PIECE: PerCpuArray<FragmentKey, 1> = PerCpuArray::new();
+/// The values that only fragments and errors need.
+#[repr(C)]
+pub(crate) struct Rare {
+    pub(crate) fragment: FragmentKey,
+    /// The packet that an ICMP error quotes.
+    pub(crate) quote: Quote,
+    /// The start of the packet that is being answered with an ICMP error.
+    pub(crate) answered: [u32; 14],
+}
 
 #[btf_map]
-pub(crate) static QUOTE: PerCpuArray<Quote, 1> = PerCpuArray::new();
+pub(crate) static RARE: PerCpuArray<Rare, 1> = PerCpuArray::new();
 
 #[btf_map]
 pub(crate) static ROUTE: PerCpuArray<FibLookup, 1> = PerCpuArray::new();
@@ -237,9 +245,6 @@ pub(crate) static INSIDE: PerCpuArray<Vtep, 1> = PerCpuArray::new();
 
 #[btf_map]
 pub(crate) static NOTE: PerCpuArray<PacketReason, 1> = PerCpuArray::new();
-
-#[btf_map]
-pub(crate) static ANSWERED: PerCpuArray<[u32; 14], 1> = PerCpuArray::new();
 
 /// This CPU's slot of a map with one entry.
 #[inline(always)]

@@ -20,7 +20,7 @@ use crate::{
     answer::{self, ReplyPath},
     balance, deliver,
     encapsulation::{self, Origin},
-    flows,
+    firewall, flows,
     flows::{FastPath, Opening},
     fragments,
     global::global,
@@ -52,7 +52,7 @@ pub(crate) fn from_outside(
     if verdict != Verdict::UNDECIDED {
         return Ok(verdict);
     }
-    from_client(skb, settings, header, Client::Uplink)
+    from_client::<true>(skb, settings, header, Client::Uplink)
 }
 
 /// Whether [`from_outside`] might change the packet.
@@ -87,8 +87,10 @@ fn fast_path(skb: Skb, settings: &Settings, header: &Header) -> Result<Verdict, 
 }
 
 /// Handles a packet that may be for a published port; passes others to the node's stack.
+///
+/// Only the programs on uplinks ask the host's firewall (`ASKS`): `from_task` has no room for further maps.
 #[inline(never)]
-pub(crate) fn from_client(
+pub(crate) fn from_client<const ASKS: bool>(
     skb: Skb,
     settings: &Settings,
     header: &mut Header,
@@ -126,6 +128,12 @@ pub(crate) fn from_client(
                 || (matches!(client, Client::Uplink) && ADDRESSES.get_ptr(header.source).is_some())
             {
                 return Err(DropReason::Martian);
+            }
+            if ASKS {
+                let verdict = firewall::check(skb, net, service, header)?;
+                if verdict != Verdict::UNDECIDED {
+                    return Ok(verdict);
+                }
             }
             if let Err(reason) = open(skb, service, header, client) {
                 return answer::reject(skb, header, reason, reply_path(skb, header, client));

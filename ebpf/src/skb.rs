@@ -8,7 +8,10 @@ mod head;
 use abi::{Bytes, DropReason, Family, Head};
 use aya_ebpf::{
     EbpfContext,
-    bindings::{__sk_buff, BPF_F_PSEUDO_HDR, bpf_adj_room_mode::BPF_ADJ_ROOM_MAC, bpf_sock},
+    bindings::{
+        __sk_buff, BPF_F_INGRESS, BPF_F_PSEUDO_HDR, BPF_F_RECOMPUTE_CSUM,
+        bpf_adj_room_mode::BPF_ADJ_ROOM_MAC, bpf_sock,
+    },
     btf_maps::SkStorage,
     helpers::generated::{
         bpf_clone_redirect, bpf_csum_update, bpf_l4_csum_replace, bpf_sk_fullsock,
@@ -128,6 +131,32 @@ impl Skb {
         /// The EtherType, in network byte order.
         protocol
     );
+    field!(
+        /// The index for traffic control, which a copy keeps.
+        tc_index
+    );
+
+    #[inline(always)]
+    pub(crate) fn set_tc_index(self, index: u32) {
+        // SAFETY: as in the field accessors.
+        let field = unsafe { &raw mut (*self.raw).tc_index };
+        // SAFETY: as above.
+        unsafe { field.write_volatile(index) };
+    }
+
+    /// Reads two bytes as they are in the packet.
+    #[inline(always)]
+    pub(crate) fn load_half(self, offset: u32) -> Option<u16> {
+        self.read_anywhere(offset as usize).map(u16::from_ne_bytes)
+    }
+
+    /// Overwrites two bytes, and corrects the sum that the network card has computed.
+    #[inline(always)]
+    pub(crate) fn store_half(self, offset: u32, value: u16) -> Result<(), DropReason> {
+        let (from, flags) = ((&raw const value).cast(), BPF_F_RECOMPUTE_CSUM.into());
+        // SAFETY: `from` points to two initialised bytes; the helper checks the offset.
+        done(unsafe { bpf_skb_store_bytes(self.raw, offset, from, 2, flags) })
+    }
 
     /// A word of the control block, which test runs can set.
     #[inline(always)]
@@ -308,6 +337,16 @@ impl Skb {
     pub(crate) fn send_copy(self, ifindex: u32) {
         // SAFETY: the helper checks its arguments; nothing points into the packet.
         unsafe { bpf_clone_redirect(self.raw, ifindex, 0) };
+    }
+
+    /// Has the interface receive a copy with this `tc_index`, after the stack has handled the packet.
+    #[inline(always)]
+    pub(crate) fn queue_copy(self, tc_index: u32) {
+        let own = self.tc_index();
+        self.set_tc_index(tc_index);
+        // SAFETY: the helper checks its arguments; nothing points into the packet.
+        unsafe { bpf_clone_redirect(self.raw, self.ifindex(), BPF_F_INGRESS.into()) };
+        self.set_tc_index(own);
     }
 
     /// Makes an IPv4 packet one of IPv6, with 20 more bytes after the Ethernet header; false if the kernel refuses.

@@ -212,6 +212,7 @@ fn passes_closed_firewalls(lab: &Lab) -> Result<()> {
         ct state established,related accept
         iifname lo accept
         meta l4proto { icmp, icmpv6 } accept
+        tcp dport 8080 accept
     }
     }";
     for node in lab.nodes() {

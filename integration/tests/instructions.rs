@@ -7,7 +7,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use aya::programs::{CgroupSock, CgroupSockAddr, Program, SchedClassifier, SockOps};
+use aya::programs::{
+    CgroupSock, CgroupSockAddr, Program, SchedClassifier, SkLookup, SockOps, SocketFilter,
+};
 use aya::{Ebpf, EbpfLoader};
 use integration::{can_make_labs, testrun};
 use serde::Deserialize;
@@ -149,6 +151,12 @@ fn load(program: &mut Program) -> Result<()> {
         return Ok(program.load()?);
     }
     if let Ok(program) = <&mut SockOps>::try_from(&mut *program) {
+        return Ok(program.load()?);
+    }
+    if let Ok(program) = <&mut SkLookup>::try_from(&mut *program) {
+        return Ok(program.load()?);
+    }
+    if let Ok(program) = <&mut SocketFilter>::try_from(&mut *program) {
         return Ok(program.load()?);
     }
     let program: &mut CgroupSock = program.try_into()?;

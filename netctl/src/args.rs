@@ -396,6 +396,18 @@ pub(crate) enum PortVerb {
         #[arg(value_name = "PORT", value_parser = value::port_number)]
         port: (u16, api::Protocol),
     },
+    /// Let published ports obey the firewalls of the nodes, or bypass them
+    ///
+    /// A bypass holds for the service or container that has the number now, and for later ones with the same name. For a standalone
+    /// container, run this on its node.
+    Firewall {
+        /// obey: the firewall decides about new connections; bypass: it has no effect on them
+        #[arg(value_name = "MODE", value_parser = ["obey", "bypass"])]
+        firewall: String,
+        /// The published numbers: 8080, or 53/udp
+        #[arg(value_name = "PORT", required = true, value_parser = value::port_number)]
+        ports: Vec<(u16, api::Protocol)>,
+    },
 }
 
 /// Subcommands for flows.

@@ -33,6 +33,7 @@ pub(crate) fn run(command: Command) -> Result<()> {
         }
         Command::Hold(place) => hold(&place),
         Command::HoldApi => sockets::holder::run().context("hold the sockets of the API"),
+        Command::HoldSinks => crate::sinks::run().context("hold the sinks"),
         Command::HoldAddresses(instance) => agent::floating::keeper::run(&instance),
         Command::Tunnel(instance) => encrypt(&instance),
         Command::Manual(directory) => {
@@ -166,7 +167,7 @@ fn cleanup(wanted: &dataplane::Cleanup) -> Result<()> {
         let ended = runtime.block_on(node::clean(wanted))?;
         cleaned.removed.extend(ended);
     }
-    for place in end_holders(wanted) {
+    for place in end_holders(wanted, cleaned.problems.is_empty()) {
         let object = format!("the process that listens at {}", place.display());
         cleaned.removed.push(object);
     }
@@ -207,7 +208,7 @@ fn cleanup(wanted: &dataplane::Cleanup) -> Result<()> {
 }
 
 /// Ends the processes that hold sockets, and returns their places. Those of a running netd stay, which is reported already.
-fn end_holders(wanted: &dataplane::Cleanup) -> Vec<PathBuf> {
+fn end_holders(wanted: &dataplane::Cleanup, is_removed: bool) -> Vec<PathBuf> {
     let instance = wanted.instance.as_deref();
     let (mut dns, mut api) = (holder::places(instance), sockets::holder::places(instance));
     if wanted.dry_run {
@@ -217,7 +218,10 @@ fn end_holders(wanted: &dataplane::Cleanup) -> Vec<PathBuf> {
         dns.retain(|it| holder::end(it).is_ok());
         api.retain(|it| sockets::holder::end(it).is_ok());
     }
-    dns.into_iter().chain(api).collect()
+    // Sinks are of no use without their data plane, and a data plane that stays needs them.
+    let mut sinks = crate::sinks::places(instance);
+    sinks.retain(|place| is_removed && (wanted.dry_run || crate::sinks::end(place).is_ok()));
+    dns.into_iter().chain(api).chain(sinks).collect()
 }
 
 /// Prints a fatal error to standard error.
@@ -255,6 +259,7 @@ mod tests {
             | Command::Shutdown(_)
             | Command::Hold(_)
             | Command::HoldApi
+            | Command::HoldSinks
             | Command::HoldAddresses(_)
             | Command::Tunnel(_)
             | Command::Manual(_) => {

@@ -8,6 +8,7 @@ mod desired;
 mod document;
 mod logging;
 mod shutdown;
+mod sinks;
 mod sockets;
 mod topology_file;
 

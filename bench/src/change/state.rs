@@ -98,6 +98,7 @@ pub(super) fn services(count: u32) -> Desired {
             is_forwarded: false,
             rate: None,
             handover: None,
+            obeys_firewall: false,
             from: Vec::new(),
             backends: ids,
         };

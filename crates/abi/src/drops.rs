@@ -125,6 +125,8 @@ reasons! {
     NotMasqueraded = 44, "not-masqueraded";
     /// The task has sent more multicast or broadcast than its limit allows.
     MulticastRate = 45, "multicast-rate";
+    /// The host's firewall has refused a new connection to a published port.
+    HostFirewall = 46, "host-firewall";
 }
 
 impl DropReason {

@@ -13,6 +13,7 @@ mod attachment;
 pub mod checksum;
 mod collision;
 mod drops;
+mod firewall;
 mod flow;
 mod fragment;
 pub mod hash;
@@ -48,6 +49,7 @@ pub use attachment::{
 };
 pub use collision::{PORT_TRIES, other_port};
 pub use drops::{DropCounter, DropReason, DropSample};
+pub use firewall::{FirewallState, Inquiry, RefusalKey, Refusals};
 pub use flow::{
     Delivery, Direction, Flow, FlowKey, FlowState, Seen, Side, TransferCount, delivery,
 };

@@ -3,11 +3,12 @@
 
 use crate::{
     Address, Affinity, AffinityKey, AllowedKey, Backend, Correction, DenialCount, DenialKey,
-    DropCounter, DropSample, EncryptedNetwork, Endpoint, EndpointKey, Flow, FlowKey, FragmentKey,
-    FragmentPorts, Identity, Iface, Lease, LeaseKey, Load, Locality, Member, MemberKey, NatEntry,
-    NatKey, Neighbour, NetId, Netns, NetnsNetwork, Network, Path, PathProbe, PortRange, PrefixKey,
-    Probe, PublishedKey, RuleKey, Service, ServiceKey, Settings, SocketTranslation,
-    SocketTranslations, Subnet, SubnetKey, TraceRecord, TrafficCount, TrafficKey, Vtep,
+    DropCounter, DropSample, EncryptedNetwork, Endpoint, EndpointKey, FirewallState, Flow, FlowKey,
+    FragmentKey, FragmentPorts, Identity, Iface, Inquiry, Lease, LeaseKey, Load, Locality, Member,
+    MemberKey, NatEntry, NatKey, Neighbour, NetId, Netns, NetnsNetwork, Network, Path, PathProbe,
+    PortRange, PrefixKey, Probe, PublishedKey, RefusalKey, Refusals, RuleKey, Service, ServiceKey,
+    Settings, SocketTranslation, SocketTranslations, Subnet, SubnetKey, TraceRecord, TrafficCount,
+    TrafficKey, Vtep,
 };
 
 macro_rules! pod {
@@ -41,6 +42,10 @@ pod!(
     EncryptedNetwork,
     Endpoint,
     EndpointKey,
+    FirewallState,
+    Inquiry,
+    RefusalKey,
+    Refusals,
     Flow,
     FlowKey,
     FragmentKey,

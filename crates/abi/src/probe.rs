@@ -111,6 +111,8 @@ pub mod decision {
     pub const REDIRECTED: u32 = Action::Redirected as u32;
     /// [`Action::Routed`].
     pub const ROUTED: u32 = Action::Routed as u32;
+    /// [`Action::Ask`]. No record has it.
+    pub const ASKED: u32 = Action::Ask as u32;
     /// The packet was dropped or the connection refused for `reason`.
     pub const DROPPED: u32 = 16;
     /// The packet was answered with a reset or an ICMP error for `reason`.

@@ -125,8 +125,8 @@ impl Service {
 pub mod service_flag {
     /// Direct server return: the backend's node replies to the client.
     pub const DSR: u32 = 1 << 0;
-    /// Connections are translated per packet, not at connect.
-    pub const DIRECT_SOCKETS_OFF: u32 = 1 << 1;
+    /// The host's firewall decides about new connections from outside.
+    pub const FIREWALLED: u32 = 1 << 1;
     /// The frontend covers every port of its address.
     pub const EVERY_PORT: u32 = 1 << 2;
     /// The frontend is a published port.

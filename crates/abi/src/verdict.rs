@@ -33,6 +33,8 @@ pub enum Action {
     Routed = 6,
     /// It was meant for the program, and ends here without being counted.
     Consumed = 7,
+    /// As [`Action::Pass`], for the host's firewall. A copy of the packet follows, and only that is traced.
+    Ask = 8,
 }
 
 impl Verdict {
@@ -51,6 +53,12 @@ impl Verdict {
     /// See [`Action::Consumed`].
     pub const CONSUMED: Self = Self {
         action: Action::Consumed,
+        ifindex: 0,
+    };
+
+    /// See [`Action::Ask`].
+    pub const ASK: Self = Self {
+        action: Action::Ask,
         ifindex: 0,
     };
 

@@ -22,6 +22,9 @@ pub struct DropCount {
     pub count: u64,
     /// What the reason means, one sentence.
     pub description: String,
+    /// For `host-firewall`: a sentence for each port that is being refused, with the command that allows its clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remedy: Vec<String>,
     /// One of the last such packets; `null` when this netd has seen none.
     pub last_sample: Option<DropSample>,
 }

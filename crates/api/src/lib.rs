@@ -95,14 +95,14 @@ pub use network::{Network, NetworkDetail, NetworkSettings};
 pub use operations::{NodeApi, Pending, SharedApi};
 pub use overview::*;
 pub use policy::*;
-pub use port::{Port, PortMode, PortRuleChange};
+pub use port::{Port, PortFirewallChange, PortMode, PortRuleChange};
 pub use probe::{Probe, ProbeAnswer, ProbeSent, ProbeWait, Sighting, SightingKind, Watched};
 pub use protocol::Protocol;
 pub use resource::{DataKind, Resource};
 pub use stack::*;
 pub use status::{
-    Audit, Counts, NodeState, Problem, Program, Repair, Status, Topology, TopologyError, Underlay,
-    Vtep,
+    Audit, Counts, HostFirewall, NodeState, Problem, Program, RefusedPort, Repair, Status,
+    Topology, TopologyError, Underlay, Vtep,
 };
 pub use streams::{Frames, InputStream, Output, OutputStream, Streams, streams};
 pub use timestamp::Timestamp;

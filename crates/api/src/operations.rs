@@ -56,8 +56,8 @@ pub use crate::{
     RebalanceReport, RebalanceRequest, RestoredCluster, VolumeRestore,
 };
 pub use crate::{
-    Catalog, CatalogChange, CatalogQuery, HoldRequest, PortRuleChange, Stack, StackHistory,
-    StackHold, StackReport, StackStep, Token, TokenSecret, TokenSpec, VolumeNames,
+    Catalog, CatalogChange, CatalogQuery, HoldRequest, PortFirewallChange, PortRuleChange, Stack,
+    StackHistory, StackHold, StackReport, StackStep, Token, TokenSecret, TokenSpec, VolumeNames,
 };
 pub use crate::{History, HistoryQuery, NodeMetrics, NodeWork, Overview, ServiceUsage, TaskUsage};
 
@@ -271,6 +271,8 @@ macro_rules! operations {
         fn remove_address(path name: &'a str) -> json Accepted = POST "/addresses/{name}/remove" Slow;
         /// Changes the clients or the rate of a published number.
         fn change_port_rule(json change: &'a PortRuleChange) -> json Accepted = POST "/ports/rule" Usual;
+        /// Lets published ports obey the firewalls of the hosts, or bypass them.
+        fn change_port_firewall(json change: &'a PortFirewallChange) -> json Accepted = POST "/ports/firewall" Usual;
         /// The clients that published ports ignore.
         fn blocks() -> json Vec<Block> = GET "/blocks" Usual;
         /// Blocks clients, and ends their connections.

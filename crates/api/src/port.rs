@@ -28,6 +28,16 @@ pub struct PortRuleChange {
     pub addresses: Vec<IpAddr>,
 }
 
+/// Lets published ports obey the firewalls of the hosts, or bypass them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub struct PortFirewallChange {
+    /// The numbers that clients dial, each with its protocol.
+    pub ports: Vec<(u16, Protocol)>,
+    /// `obey` or `bypass`.
+    pub firewall: String,
+}
+
 /// A published port: open on nodes' own addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -71,6 +81,9 @@ pub struct Port {
     /// `standby` or `active` while another program serves the port, too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub handover: Option<String>,
+    /// `obey` if the host's firewall decides about its clients, otherwise `bypass`.
+    #[serde(default)]
+    pub firewall: String,
     /// How many endpoints stand behind it.
     pub backends: u64,
     /// Flows by it that this node knows, as the way in or as the backend's node, and that have not

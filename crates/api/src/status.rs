@@ -37,6 +37,9 @@ pub struct Status {
     /// The encrypted underlay; missing while no network is encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
+    /// The host's firewall; missing if the host has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub firewall: Option<HostFirewall>,
     /// The kernel programs.
     pub programs: Vec<Program>,
     /// The topology in force, and what is wrong with its file.
@@ -47,6 +50,30 @@ pub struct Status {
     pub audit: Audit,
     /// How much there is of everything.
     pub counts: Counts,
+}
+
+/// The firewall that decides about new connections to the published ports of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct HostFirewall {
+    /// The program that has written the rules, such as `ufw`.
+    pub name: String,
+    /// The ports whose last attempt the firewall has refused.
+    pub refused: Vec<RefusedPort>,
+}
+
+/// A published port whose last attempt the host's firewall has refused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct RefusedPort {
+    /// The number and the protocol: `8080/tcp`.
+    pub port: String,
+    /// The attempts since the firewall last admitted one; retransmissions count.
+    pub attempts: u64,
+    /// The client of the last attempt.
+    pub client: IpAddr,
+    /// The command that allows all clients of the port.
+    pub allow: String,
 }
 
 /// Whether a node does all that it should.

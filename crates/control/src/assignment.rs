@@ -210,6 +210,7 @@ impl Assignment {
         let blocks = all.blocks.iter();
         edge::Edge {
             routed: all.routed,
+            bypasses: all.bypasses.clone(),
             addresses: addresses.collect(),
             blocks: blocks.map(|(it, end)| (*it, end.map(|it| it.0))).collect(),
         }

@@ -12,6 +12,7 @@ mod disruptions;
 mod edge;
 mod error;
 mod finding;
+mod firewall;
 mod keys;
 mod labels;
 mod network;
@@ -52,6 +53,7 @@ pub use error::{
     BadAddress, BadEdge, CommandError, CommandErrorKind, StackRefusal, UpkeepRefusal, VolumeRefusal,
 };
 pub use finding::{Code, Finding, Severity};
+pub use firewall::set_firewall;
 pub(crate) use keys::revoke_keys;
 pub use keys::{adopt_keys, advance_keys, rotate_keys};
 pub use network::{

@@ -158,6 +158,7 @@ impl Leader {
         if state.has_format_10() && !std::mem::replace(&mut self.has_migrated, true) {
             format9::migrate_ties(&mut draft);
             format9::takeover::migrate(&mut draft);
+            crate::restrictions::firewall::begin(&mut draft);
         }
         self.nodes.decide(&mut draft);
         upgrade::decide(&mut draft);

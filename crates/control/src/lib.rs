@@ -89,6 +89,7 @@ pub use object::{
 pub use rebalancer::{RebalancePlan, Unmovable};
 pub use releases::verdict::has_job_failed;
 pub use replacement::{awaits_move, is_outdated, restarts_process};
+pub use restrictions::firewall::bypasses;
 pub use restrictions::ports::{Limits, Number, port_rules};
 pub use roles::{Step, next_step};
 pub use schedule::{BadSchedule, Schedule};

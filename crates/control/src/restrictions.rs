@@ -1,5 +1,6 @@
 //! A restriction ends only where it is named: the restricting labels of a service, and the rules of its ports.
 
+pub(crate) mod firewall;
 pub(crate) mod ports;
 
 use model::spec::policy::{ANY, FROM, MODE, RESTRICTING};

@@ -210,6 +210,7 @@ pub(crate) fn port(number: i64) -> PublishSpec {
         from: Sources::default(),
         rate: None,
         is_within_labels: false,
+        firewall: None,
         addresses: [].into(),
     }
 }

@@ -284,6 +284,8 @@ pub struct Service {
     pub rate: Option<Rate>,
     /// For a published port that another program serves, too.
     pub handover: Option<model::steering::Handover>,
+    /// Whether the host's firewall decides about the new connections to a published port.
+    pub obeys_firewall: bool,
     /// The backends, keys of [`Desired::backends`]. IPv4 and IPv6 frontends have separate backends.
     pub backends: Vec<u32>,
 }

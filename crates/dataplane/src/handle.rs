@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Range;
+use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -16,7 +17,8 @@ use crate::apply::{Executor, Outcome};
 use crate::backend_table;
 use crate::desired::Desired;
 use crate::host;
-use crate::kernel::bpf::{self, AttachMethod, LoadDrift, Maps, Programs};
+use crate::host_firewall::Watcher;
+use crate::kernel::bpf::{self, AttachMethod, LoadDrift, Maps, Programs, Sinks};
 use crate::kernel::cookie;
 use crate::kernel::netlink::{Netlink, has_outgoing_ipsec};
 use crate::kernel_state::KernelState;
@@ -150,6 +152,8 @@ pub struct Dataplane {
     next_hops: NextHopCache,
     router: Router,
     path_sizes: PathSizes,
+    sinks: Sinks,
+    firewall: Watcher,
     memberships: Memberships,
     /// The contents of the map `members`.
     members: Lists,
@@ -237,7 +241,7 @@ impl Dataplane {
         self.status.full_passes += 1;
         self.watched.send_replace(None);
         let bridges_call_netfilter = observe::bridges_call_netfilter();
-        let mut repaired = self.programs.restore_pins().map_err(ApplyError::refused)?;
+        let mut repaired = self.restore_pins().map_err(ApplyError::refused)?;
         let (prepared, changes, truncated) = self
             .plan_with_room(whole, applied.as_ref())
             .await
@@ -402,6 +406,7 @@ impl Dataplane {
             identities: self.identities.clone(),
             consumed: self.consumed.clone(),
             paths: self.router.paths.clone(),
+            firewall: self.firewall.kind.clone(),
         }
     }
 
@@ -409,6 +414,12 @@ impl Dataplane {
     #[must_use]
     pub const fn last_status(&self) -> &Status {
         &self.status
+    }
+
+    /// The sockets without which the host's firewall cannot be asked. Another process has to hold them while netd does not run.
+    #[must_use]
+    pub fn sinks(&self) -> [BorrowedFd<'_>; 2] {
+        self.sinks.sockets()
     }
 
     /// Releases the process's resources. Programs, maps and devices stay, and traffic continues.

@@ -20,6 +20,7 @@ pub mod floating;
 mod grace;
 mod handle;
 mod host;
+mod host_firewall;
 mod host_routes;
 mod kernel;
 mod kernel_state;
@@ -53,7 +54,9 @@ pub mod trace;
 pub mod traffic;
 mod watch;
 
-pub use abi::{Algorithm, FlowState, Identity, Load, NetId, PortRange, Rate, RemoteLoad};
+pub use abi::{
+    Algorithm, DropReason, FlowState, Identity, Load, NetId, PortRange, Rate, RemoteLoad,
+};
 pub use cleanup::{Cleanup, CleanupReport, DAEMON_STATE_DIR, cleanup};
 pub use denials::{Denial, DenialReading};
 pub use desired::*;
@@ -63,6 +66,7 @@ pub use grace::ShortGrace;
 pub use handle::{
     ApplyError, Audit, AuditOutcome, Dataplane, GARBAGE_INTERVAL, OpenError, Report, Settings,
 };
+pub use host_firewall::{FirewallKind, HostFirewall, RefusedPort};
 pub use host_routes::host_prefixes;
 pub use kernel::bpf::AttachMethod;
 #[cfg(any(test, feature = "recycling"))]

@@ -170,6 +170,11 @@ pub(crate) fn parse(name: &str) -> Option<(LinkRole, &str)> {
     (hex && coded).then_some((role, tag))
 }
 
+/// Whether a table of nftables belongs to an instance of netd.
+pub(crate) fn is_own_table(name: &str) -> bool {
+    name.starts_with("netd-")
+}
+
 /// Whether this is the [`Names::gateway_prefix`] of some instance.
 pub(crate) fn is_gateway_prefix(prefix: &str) -> bool {
     parse(&format!("{prefix}0000000")).is_some_and(|(role, _)| role == LinkRole::Gateway)

@@ -27,12 +27,16 @@ pub(crate) type KernelSockets = BTreeSet<u64>;
 
 /// Formats a port: `8080/tcp`.
 pub(crate) fn name(protocol: u8, port: u16) -> String {
-    let protocol = if protocol == protocol::TCP {
+    format!("{port}/{}", protocol_name(protocol))
+}
+
+/// `tcp` or `udp`.
+pub(crate) const fn protocol_name(protocol: u8) -> &'static str {
+    if protocol == protocol::TCP {
         "tcp"
     } else {
         "udp"
-    };
-    format!("{port}/{protocol}")
+    }
 }
 
 /// A port that both netd and another process use.

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::desired::Desired;
 use crate::doctor::CheckInput;
+use crate::host_firewall::{FirewallKind, HostFirewall};
 use crate::kernel::bpf::{self, Maps, Pins, Samples};
 use crate::kernel_state::{Program, SocketHook};
 use crate::policy::{Identities, Policy};
@@ -30,6 +31,7 @@ pub struct Reader {
     pub(crate) identities: Identities,
     pub(crate) consumed: Arc<Consumed>,
     pub(crate) paths: watch::Receiver<Paths>,
+    pub(crate) firewall: watch::Receiver<Option<FirewallKind>>,
 }
 
 /// The data that only one read gets from the kernel, which all readers therefore share.
@@ -76,7 +78,21 @@ impl Reader {
         status.paths = self.paths.borrow().clone();
         status.path_mtus = self.path_mtus();
         status.programs = self.attached();
+        status.firewall = self.host_firewall();
         status
+    }
+
+    /// `None` if the host has no firewall, or if the refusals cannot be read.
+    #[must_use]
+    pub fn host_firewall(&self) -> Option<HostFirewall> {
+        let kind = self.firewall.borrow().clone()?;
+        let obeying = std::cell::LazyCell::new(|| {
+            let ports = self.desired.iter().flat_map(|desired| &desired.published);
+            let ports = ports.filter(|(_, service)| service.obeys_firewall);
+            BTreeSet::from_iter(ports.map(|(published, _)| (published.port, published.protocol)))
+        });
+        let obeys = |port, protocol| obeying.contains(&(port, protocol));
+        HostFirewall::read(kind, &self.maps.firewall, obeys).ok()
     }
 
     fn path_mtus(&self) -> BTreeMap<IpAddr, u32> {

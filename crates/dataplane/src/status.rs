@@ -46,6 +46,10 @@ pub struct Status {
     pub host_interfaces: BTreeMap<String, String>,
     /// Host interface of each gateway attachment, by the task's namespace.
     pub gateway_interfaces: BTreeMap<PathBuf, String>,
+    /// The program that has written the host's firewall, as of the last collection of garbage; `None` without a firewall.
+    pub firewall_kind: Option<crate::FirewallKind>,
+    /// That firewall with its refusals, as it is now. Only [`crate::Reader::status`] has this.
+    pub firewall: Option<crate::HostFirewall>,
     /// Capacity of the flow map.
     pub flow_capacity: u32,
     /// Underlay addresses by node number; 0 is this node.

@@ -56,6 +56,10 @@ pub trait Tables {
     fn masquerade(&self) -> Option<abi::PortRange> {
         None
     }
+    /// The host's firewall; `None` without one.
+    fn host_firewall(&self) -> Option<&crate::HostFirewall> {
+        None
+    }
     /// A node's number by its underlay address.
     fn node_number(&self, address: Address) -> Option<u32>;
     /// Whether an address belongs to this node.

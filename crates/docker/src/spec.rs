@@ -272,6 +272,7 @@ impl PortConfig {
             algorithm: None,
             affinity: 0,
             direct_return: false,
+            firewall: None,
             from: Vec::new(),
             rate: None,
             addresses: Vec::new(),

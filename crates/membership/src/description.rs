@@ -41,6 +41,8 @@ pub(super) struct Observed {
     is_shutting_down: bool,
     /// Reasons why single objects fail on this node.
     rejections: String,
+    /// The name of the host's firewall.
+    firewall: Option<String>,
     /// How often the node's key of the tunnel has changed.
     tunnel_keys: u32,
     /// Implementation of the tunnel, or the reason why it keeps failing; `None` without encrypted networks.
@@ -77,6 +79,7 @@ impl NodeContext {
         description.set_generic_resources(&self.managed.generic_resources);
         description.set_rejections(&observed.rejections);
         description.set_runtime(&observed.runtime.0);
+        description.set_firewall(observed.firewall);
         let implementation = observed.tunnel.clone().and_then(Result::ok);
         description.set_tunnel(&tunnel_end(self, implementation.unwrap_or_default()));
         if let Some(Err(problem)) = observed.tunnel {
@@ -168,6 +171,10 @@ pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receive
             it.is_loaded |= has_passed && failure.is_empty();
             it.is_shutting_down = *shutdown.borrow();
             it.rejections = summary(&state.rejections);
+            it.firewall = state
+                .applied
+                .as_ref()
+                .and_then(|applied| applied.firewall.clone());
         });
         drop(state);
         let mut next = due;

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use ipnetwork::IpNetwork;
 use serde::{Deserialize, Serialize};
 
+use crate::firewall::Bypasses;
 use crate::spec::ServiceSpec;
 use crate::{NodeName, Port, Protocol, PublishMode, Sources};
 
@@ -19,6 +20,9 @@ pub struct Edge {
     /// Whether the uplinks carry packets of tasks without encapsulation.
     #[serde(default)]
     pub routed: bool,
+    /// The ports that bypass the host's firewall.
+    #[serde(default)]
+    pub bypasses: Bypasses,
 }
 
 /// A node's part in a floating address.

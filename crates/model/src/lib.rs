@@ -10,6 +10,7 @@ pub mod edge;
 mod exposure;
 mod failure;
 mod family;
+pub mod firewall;
 mod host;
 mod id;
 mod name;

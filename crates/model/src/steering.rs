@@ -1,6 +1,6 @@
 //! Preference for near backends, and the rate at which a client may connect to a published port.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
@@ -33,6 +33,9 @@ pub struct ServiceSteering {
     /// It has a record of its own.
     #[serde(skip)]
     pub handover: Option<Handover>,
+    /// The ports that bypass the host's firewall by a topology file, or as those of a container. They have a record of their own.
+    #[serde(skip)]
+    pub bypassed: BTreeSet<(Port, Protocol)>,
 }
 
 /// The share of netd in published ports that another program of the nodes may bind and serve, too. Each side keeps its open TCP connections.

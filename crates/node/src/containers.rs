@@ -5,6 +5,7 @@
 //! | `containers/ID/container.json` | what the container is to be (`record`) |
 //! | `containers/ID/state.json` | the same, and what has become of it; lost in a crash of the host |
 //! | `containers/ID/changes/` | changes of its files |
+//! | `containers/bypasses.json` | the ports that bypass the host's firewall (`bypasses`) |
 //! | `containers/networks.json` | networks that only this node has (`networks`) |
 //! | `standalone/` | its process while it runs, and its log, as those of tasks are in `tasks/` |
 //!
@@ -15,6 +16,7 @@
 mod admission;
 mod archive;
 mod backup;
+mod bypasses;
 mod change;
 mod connection;
 mod container;
@@ -125,7 +127,9 @@ impl Containers {
         let executor = Executor::new(shim(), state.join(RUNNING)).with_settings(settings.clone());
         let mut running: BTreeMap<Id, Running> = executor.adopt()?.into_iter().collect();
         let mut all = BTreeMap::new();
-        for (id, record) in record::load(&directory)? {
+        let mut records = record::load(&directory)?;
+        let bypasses = bypasses::StoredBypasses::load(&directory, &mut records);
+        for (id, record) in records {
             let directory = directory.join(id.to_string());
             if let Err(error) = Executor::remove_stopped_files(&directory.join(VIEW)) {
                 warn!(%id, error = model::chain(&error), "files of a container are still mounted");
@@ -142,7 +146,7 @@ impl Containers {
         for id in running.keys() {
             warn!(%id, "cannot read the spec of a running container");
         }
-        let network = Network::new(instance.to_owned(), networks);
+        let network = Network::new(instance.to_owned(), networks, bypasses);
         let containers = Self(Arc::new(Shared {
             directory,
             executor,

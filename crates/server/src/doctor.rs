@@ -12,6 +12,10 @@ use node::agent::{self, Unanswered};
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
     let state = agent.state.borrow().clone();
     let subject = agent.live.subject().await?;
+    let firewall = agent.live.attached().await?.firewall;
+    let bypasses = state.topology.iter().flat_map(|topology| {
+        crate::firewall::check(topology, agent.membership.is_some(), firewall.as_ref())
+    });
     let checks = tokio::task::spawn_blocking({
         let agent = agent.clone();
         move || {
@@ -53,6 +57,7 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
         .chain(floating_addresses(agent))
         .chain(carriers(&state))
         .chain(encryption::check(agent))
+        .chain(bypasses)
         .chain(found.into_iter().map(|it| finding(&names, it)));
     let numbered = findings
         .zip(1..)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use api::{Denial, DropCount, DropSample, NodeAudit};
-use dataplane::{Identity, NetId};
+use dataplane::{DropReason, Identity, NetId};
 use model::NodeName;
 use model::policy::node_identity;
 
@@ -21,10 +21,19 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<DropCount>, Refusal> {
     let topology = agent.state.borrow().topology.clone();
     let node = agent.state.borrow().node.clone();
     let names = Names::new(topology.as_deref());
-    Ok(drops
-        .iter()
-        .map(|drop| count(&names, &node, drop))
-        .collect())
+    let mut rows = Vec::from_iter(drops.iter().map(|drop| count(&names, &node, drop)));
+    let is_of_firewall =
+        |row: &&mut DropCount| row.reason == DropReason::HostFirewall.name() && row.count > 0;
+    if let Some(row) = rows.iter_mut().find(is_of_firewall)
+        && let Some(firewall) = agent.live.attached().await?.firewall
+    {
+        row.remedy = firewall
+            .refused
+            .iter()
+            .map(|refused| firewall.describe(refused))
+            .collect();
+    }
+    Ok(rows)
 }
 
 pub(crate) async fn audits(agent: &Handle) -> Result<Vec<NodeAudit>, Refusal> {
@@ -75,6 +84,7 @@ fn count(names: &Names<'_>, node: &NodeName, drop: &agent::Drop) -> DropCount {
         reason: drop.reason.to_owned(),
         count: drop.count,
         description: drop.description.to_owned(),
+        remedy: Vec::new(),
         last_sample: drop.last.as_ref().map(|last| sample(names, node, last)),
     }
 }

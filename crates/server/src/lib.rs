@@ -18,6 +18,7 @@ mod drops;
 mod encryption;
 mod endpoint;
 mod events;
+mod firewall;
 mod flow;
 mod handle;
 mod host;

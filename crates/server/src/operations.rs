@@ -11,6 +11,7 @@ use crate::doctor::list as doctor;
 use crate::drops::{audits as node_audits, denials as node_denials, list as drops};
 use crate::endpoint::{endpoints, named as endpoint};
 use crate::events::{history as node_history, stream as events};
+use crate::firewall::change as change_port_firewall;
 use crate::flow::list as flows;
 use crate::host::show as host;
 use crate::image::{

@@ -55,6 +55,10 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Port>, Refusal> {
                     .steering
                     .handover(name)
                     .map(|it| it.as_str().to_owned()),
+                firewall: topology
+                    .firewall(name, (mapping.port, mapping.protocol), &published.scope)
+                    .as_str()
+                    .to_owned(),
                 backends: backends(topology, service, published),
                 active: active
                     .as_ref()

@@ -42,6 +42,11 @@ pub(crate) async fn show(agent: &ThisNode) -> Result<Status, Refusal> {
         carrier_reason: device,
         vteps: vteps(&state, &kernel.attached),
         encryption: encryption::encryption(agent),
+        firewall: kernel
+            .attached
+            .firewall
+            .as_ref()
+            .map(crate::firewall::status),
         programs: programs(&kernel.attached),
         topology: topology(&state.load),
         problems: problems(&state, silence)

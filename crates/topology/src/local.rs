@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
+use model::firewall::Firewall;
 use model::persistent::OrdMap;
+use model::steering::ServiceSteering;
 use model::{
     Affinity, Algorithm, Alias, BackendId, BackendState, Balancing, Carrier, EndpointMode,
     EndpointName, Family, NetworkName, NodeName, PerFamily, Port, PortMapping, PublishMode,
@@ -101,6 +103,8 @@ pub struct LocalPort {
     pub mapping: PortMapping,
     /// The node's addresses that answer; all if empty.
     pub addresses: BTreeSet<IpAddr>,
+    /// Whether the host's firewall decides about its clients.
+    pub firewall: Firewall,
 }
 
 /// A part of what the node has by itself cannot stand beside the topology.
@@ -409,6 +413,19 @@ impl Topology {
             }],
             frontends,
         };
+        let bypassing = container
+            .published
+            .iter()
+            .filter(|port| port.firewall == Firewall::Bypass);
+        let bypassed =
+            BTreeSet::from_iter(bypassing.map(|port| (port.mapping.port, port.mapping.protocol)));
+        if !bypassed.is_empty() {
+            let settings = ServiceSteering {
+                bypassed,
+                ..ServiceSteering::default()
+            };
+            self.steering.services.insert(name.clone(), settings);
+        }
         self.services.insert(name, service.into());
     }
 }

@@ -216,6 +216,9 @@ pub enum ProblemKind {
     /// A string that names no way of replies.
     #[error("`{text}` is not a return mode: use via or dsr")]
     UnknownReturn { text: String },
+    /// A string that names no relation to the firewall.
+    #[error(transparent)]
+    Firewall(#[from] model::firewall::BadFirewall),
     /// A list that would leave a published port nowhere.
     #[error("`{key}` is empty: leave it out for all of them")]
     NowherePublished { key: &'static str },

@@ -211,6 +211,9 @@ pub struct Publish {
     /// other nodes of such ports apart from their service.
     #[serde(skip)]
     pub from: Field<Vec<Located<String>>>,
+    /// Whether the host's firewall decides about clients: `obey` or `bypass`. It travels apart from its service, too.
+    #[serde(skip)]
+    pub firewall: Field<String>,
 }
 
 /// A backend.
@@ -283,6 +286,6 @@ relocate! {
         name network generation aliases endpoint_mode vips algorithm affinity ports publish backends
     }
     Port { port target protocol }
-    Publish { port algorithm affinity mode nodes addresses returns from }
+    Publish { port algorithm affinity mode nodes addresses returns from firewall }
     Backend { endpoint weight state }
 }

@@ -65,9 +65,10 @@ type Filtered = Vec<(Located<Publish>, Vec<String>)>;
 /// ones are sent first.
 const FILTERED: &str = "source/";
 /// The prefixes of the records that add to a service, before its name.
-const PARTS: [&str; 5] = [
+const PARTS: [&str; 6] = [
     FILTERED,
     starting::STARTING,
+    steering::BYPASS,
     steering::HANDOVER,
     steering::STEERING,
     targets::TARGETS,

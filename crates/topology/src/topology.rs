@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
+use model::firewall::{Bypasses, Firewall};
 use model::persistent::OrdMap;
 use model::steering::Steering;
 use model::{
@@ -48,8 +49,17 @@ pub struct Topology {
     pub services: OrdMap<ServiceName, Arc<Service>>,
     /// The backends that frontends name.
     pub backends: OrdMap<BackendId, Backend>,
-    /// Zones, preferences and rates. Only a cluster with managers has them.
+    /// Zones, preferences and rates. Only a cluster with managers has them. Also the bypasses of files and containers.
     pub steering: Steering,
+    /// The managers' record of the ports that bypass the host's firewall. The node adds it, as it adds its containers.
+    pub bypasses: Bypasses,
+}
+
+/// The service or container to which an entry of [`Topology::services`] belongs. The entries of containers, and those for the ports
+/// of a single task, have a suffix.
+#[must_use]
+pub fn owner(service: &ServiceName) -> &str {
+    service.as_str().split('.').next().unwrap_or_default()
 }
 
 /// The network in which published ports meet their backends.
@@ -300,6 +310,28 @@ impl Topology {
             services: OrdMap::new(),
             backends: OrdMap::new(),
             steering: Steering::default(),
+            bypasses: Bypasses::none(),
+        }
+    }
+
+    /// Whether the host's firewall decides about the clients of a published port.
+    #[must_use]
+    pub fn firewall(
+        &self,
+        service: &ServiceName,
+        number: (Port, Protocol),
+        scope: &Scope,
+    ) -> Firewall {
+        // In a cluster with managers, only the ports of standalone containers name their node.
+        let is_recorded = scope.nodes.is_empty() && self.bypasses.contains(owner(service), number);
+        // During a handover, dockerd's rules would take the packets that netd asks the firewall about.
+        let is_stated = self.steering.services.get(service).is_some_and(|settings| {
+            settings.handover.is_some() || settings.bypassed.contains(&number)
+        });
+        if is_recorded || is_stated {
+            Firewall::Bypass
+        } else {
+            Firewall::Obey
         }
     }
 

@@ -7,6 +7,7 @@
 
 mod addresses;
 mod assemble;
+mod bypasses;
 mod endpoints;
 mod local;
 mod lookup;
@@ -83,6 +84,7 @@ pub(crate) fn validate_noting_allocation(
         },
         &mut report,
     );
+    let steering = bypasses::read(raw, &mut report);
     let has_allocated = report.has_allocated;
     report.finish()?;
     let Some(data_path_port) = data_path_port else {
@@ -96,7 +98,11 @@ pub(crate) fn validate_noting_allocation(
         services,
         addresses,
     };
-    Ok((parts.assemble(), has_allocated))
+    let topology = Topology {
+        steering,
+        ..parts.assemble()
+    };
+    Ok((topology, has_allocated))
 }
 
 fn data_path_port(field: &Field<i64>, report: &mut Report) -> Option<Port> {

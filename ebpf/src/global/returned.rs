@@ -214,10 +214,10 @@ fn reason(number: u32) -> DropReason {
 /// Converts a number to an action.
 #[inline(always)]
 fn action(number: u32) -> Action {
-    if number > Action::Consumed as u32 {
+    if number > Action::Ask as u32 {
         return Action::Undecided;
     }
-    // SAFETY: the type is `repr(u32)`, and its numbers are all those up to that of `Consumed`, as a test
+    // SAFETY: the type is `repr(u32)`, and its numbers are all those up to that of `Ask`, as a test
     // below says.
     unsafe { core::mem::transmute::<u32, Action>(number) }
 }
@@ -284,11 +284,12 @@ mod tests {
             Action::Undecided,
             Action::Routed,
             Action::Consumed,
+            Action::Ask,
         ];
         for (number, wanted) in (0..).zip(all) {
             assert_eq!(action(number), wanted);
         }
-        assert_eq!(action(8), Action::Undecided);
+        assert_eq!(action(9), Action::Undecided);
         assert_eq!(reason(u32::MAX), DropReason::NotReady);
     }
 

@@ -5,7 +5,7 @@ use abi::{Address, Bytes, DropReason, Family, Header, Quote, checksum, protocol}
 use crate::{
     flows::Translation,
     global::global,
-    maps::{QUOTE, slot},
+    maps::{RARE, slot},
     skb::{HelperRead, Skb},
 };
 
@@ -50,7 +50,7 @@ pub(crate) fn apply_forward(
 /// original packet. Uses the quote that was parsed last.
 #[inline(always)]
 pub(crate) fn apply_reply(skb: Skb, header: &Header, flow: &Translation) -> Result<(), DropReason> {
-    quote_reply(skb, header, slot(&QUOTE)?, flow)?;
+    quote_reply(skb, header, &mut slot(&RARE)?.quote, flow)?;
     readdress(skb, header, &flow.peer, &flow.client)
 }
 

@@ -7,7 +7,7 @@ use crate::{
     fragments,
     global::global,
     icmp::{any_quote, apply_forward, quote_reply, readdress},
-    maps::{QUOTE, TRANSLATION, slot},
+    maps::{RARE, TRANSLATION, slot},
     rewrite,
     skb::{HelperRead, Skb},
 };
@@ -104,7 +104,7 @@ pub(super) fn rewrite_source(
     port: u16,
 ) -> Result<(), DropReason> {
     if header.is_error() {
-        let (quote, ends) = (slot(&QUOTE)?, slot(&TRANSLATION)?);
+        let (quote, ends) = (&mut slot(&RARE)?.quote, slot(&TRANSLATION)?);
         (ends.client, ends.client_port) = (*address, port);
         (ends.peer, ends.peer_port) = (quote.source, quote.source_port);
         return apply_forward(skb, header, quote, ends);
@@ -122,7 +122,7 @@ pub(super) fn rewrite_destination(
     port: u16,
 ) -> Result<(), DropReason> {
     if header.is_error() {
-        let (quote, ends) = (slot(&QUOTE)?, slot(&TRANSLATION)?);
+        let (quote, ends) = (&mut slot(&RARE)?.quote, slot(&TRANSLATION)?);
         (ends.client, ends.client_port) = (*address, port);
         (ends.peer, ends.peer_port) = (quote.destination, quote.destination_port);
         quote_reply(skb, header, quote, ends)?;

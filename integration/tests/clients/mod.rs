@@ -24,6 +24,23 @@ pub(crate) fn run_in_lab(lab: Lab, name: &str) -> Result<()> {
 }
 
 #[test]
+fn published_ports_meet_the_hosts_firewall_as_a_process_does() -> Result<()> {
+    run("firewall/rules")
+}
+
+#[test]
+fn a_bypass_of_the_hosts_firewall_belongs_to_one_name() -> Result<()> {
+    run("firewall/bypasses")
+}
+
+mod long {
+    #[test]
+    fn published_ports_obey_firewalld_and_fail2ban() -> anyhow::Result<()> {
+        super::run("firewall/daemons")
+    }
+}
+
+#[test]
 fn python_library_works() -> Result<()> {
     run("python")
 }

@@ -191,9 +191,39 @@ fn upgrade_under_load(lab: &mut Lab) -> Result<()> {
     lab.wait_tasks("web", 6)?;
     let tasks = running_tasks(lab)?;
     let published = SocketAddr::new(lab.vtep("n5")?, 8080);
+    // A firewall that denies by default, and has no rule for the published port.
+    let nodes = lab
+        .nodes()
+        .into_iter()
+        .map(|node| Ok(lab.vtep(&node)?.to_string()));
+    let nodes = nodes.collect::<Result<Vec<_>>>()?.join(", ");
+    let rules = format!(
+        "table ip own {{ chain rules {{ type filter hook input priority 0; policy drop; \
+         ct state established,related accept; iifname != eth0 accept; ip saddr {{ {nodes} }} accept; }}; }}"
+    );
+    command::run_inside(&lab.namespace("n5"), "nft", &[&rules])?;
     let clients = clients(&lab.namespace("client"), published)?;
     let writes = Writes::during(lab, &MANAGERS, upgrade)?;
+    wait::until(TIMEOUT, "n5 has the record of bypasses", || {
+        let doctor = lab.ask("n5", "doctor");
+        doctor.is_ok_and(|findings| findings.to_string().contains("web bypasses nftables"))
+    })?;
     stop(clients)?;
+    lab.netctl("n1", &["port", "firewall", "obey", "8080"])?;
+    let fetch = [
+        "--silent",
+        "--noproxy",
+        "*",
+        "--max-time",
+        "1",
+        &published.to_string(),
+    ];
+    wait::until(TIMEOUT, "the firewall of n5 refuses the client", || {
+        command::run_inside(&lab.namespace("client"), "curl", &fetch).is_err()
+            && lab
+                .ask("n5", "status")
+                .is_ok_and(|status| status["Firewall"]["Refused"][0]["Port"] == "8080/tcp")
+    })?;
     let now = running_tasks(lab)?;
     let history = || lab.netctl("n2", &["service", "ps", "web"]);
     ensure!(now == tasks, "tasks were replaced: {}", history()?);

@@ -127,6 +127,7 @@ pub(crate) fn swap(text: &str) -> Result<i64, String> {
 /// A port of the routing mesh with all defaults.
 pub(crate) const fn ingress_port(port: Option<u16>, target: u16, protocol: Protocol) -> Publish {
     Publish {
+        firewall: None,
         port,
         target,
         protocol,
@@ -182,6 +183,7 @@ pub(crate) fn change_port(mut publish: Publish, text: &str) -> Result<Publish, S
             }
             "from" => from.push(value.to_owned()),
             "rate" => publish.rate = Some(value.to_owned()),
+            "firewall" => publish.firewall = Some(value.to_owned()),
             _ => return Err(format!("unknown field {name}")),
         }
     }

@@ -42,6 +42,7 @@ impl Filter {
 impl Shown for DropCount {
     fn example() -> Self {
         Self {
+            remedy: vec!["ufw allow 8080/tcp".to_owned()],
             id: "17".to_owned(),
             name: "no-backend".to_owned(),
             reason: "no-backend".to_owned(),

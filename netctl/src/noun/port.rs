@@ -46,6 +46,7 @@ impl Shown for Port {
             from: Vec::new(),
             rate: None,
             handover: Some("standby".to_owned()),
+            firewall: "obey".to_owned(),
             backends: 2,
             active: Some(1),
         }
@@ -78,6 +79,7 @@ impl Row for Port {
         "ACTIVE",
         "FROM",
         "RATE",
+        "FIREWALL",
     ];
 
     fn cells(&self, width: Width) -> Vec<String> {
@@ -93,6 +95,7 @@ impl Row for Port {
             cell::optional(self.active),
             cell::shorten(cell::list(&self.from), width),
             cell::optional(self.rate.as_ref()),
+            cell::text(&self.firewall),
         ];
         // A rule whose number is not served.
         if self.target == 0 {

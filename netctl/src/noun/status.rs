@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use std::time::SystemTime;
 
 use api::{
-    Audit, Counts, Encryption, NodeState, Problem, Program, Repair, Status, Timestamp, Topology,
-    TopologyError, Underlay, Vtep,
+    Audit, Counts, Encryption, HostFirewall, NodeState, Problem, Program, RefusedPort, Repair,
+    Status, Timestamp, Topology, TopologyError, Underlay, Vtep,
 };
 
 use crate::cell;
@@ -42,6 +42,15 @@ impl Shown for Status {
                 next_hop: None,
             }],
             encryption: Some(Encryption::example()),
+            firewall: Some(HostFirewall {
+                name: "ufw".to_owned(),
+                refused: vec![RefusedPort {
+                    port: "8080/tcp".to_owned(),
+                    attempts: 14,
+                    client: Ipv4Addr::new(203, 0, 113, 7).into(),
+                    allow: "ufw allow 8080/tcp".to_owned(),
+                }],
+            }),
             programs: vec![Program {
                 name: "from_uplink".to_owned(),
                 attached: vec!["eth0".to_owned()],
@@ -106,10 +115,31 @@ pub(crate) fn describe(status: &Status, now: SystemTime) -> Vec<String> {
     ];
     let mut lines = align(&lines);
     lines.extend(status.encryption.iter().flat_map(encryption::describe));
+    lines.extend(status.firewall.iter().flat_map(firewall));
     lines.extend(programs(&status.programs));
     lines.extend(errors(&status.topology));
     lines.extend(problems(&status.problems));
     lines.extend(repairs(&status.audit, now));
+    lines
+}
+
+fn firewall(firewall: &HostFirewall) -> Vec<String> {
+    let mut lines = vec![format!(
+        "Firewall: {} decides about new connections to published ports",
+        firewall.name
+    )];
+    for refused in &firewall.refused {
+        let RefusedPort {
+            port,
+            attempts,
+            client,
+            allow,
+        } = refused;
+        lines.push(format!(
+            "  {port}: refused attempts in a row: {attempts}, the last from {client}"
+        ));
+        lines.push(format!("    to allow all clients: {allow}"));
+    }
     lines
 }
 

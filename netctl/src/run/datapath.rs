@@ -41,6 +41,12 @@ pub(super) async fn ports(
         PortVerb::Restrict { port, from, rate } => {
             return change_port_rule(client, port, (from, rate, Vec::new()), out).await;
         }
+        PortVerb::Firewall { firewall, ports } => {
+            let change = api::PortFirewallChange { ports, firewall };
+            let accepted = client.change_port_firewall(&change).await?;
+            print::warn(&accepted.warnings);
+            return print::say(&[accepted.id], out);
+        }
         PortVerb::Open { port } => {
             let lifted = (
                 vec!["any".to_owned()],
@@ -133,7 +139,9 @@ pub(super) async fn drops(
         return until_interrupted(watch::drops(client, &filter, &style, out)).await;
     }
     rows.retain(|it| filter.takes(it));
-    Ok(Listing::new(&style).show(&rows, out)?)
+    Listing::new(&style).show(&rows, out)?;
+    print::warn(&Vec::from_iter(rows.into_iter().flat_map(|row| row.remedy)));
+    Ok(())
 }
 
 /// Explanations of drops are shortened only on a terminal.

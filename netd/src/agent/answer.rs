@@ -161,6 +161,7 @@ pub(super) fn applied(status: &Status) -> Option<Applied> {
         encryption: status.encryption.clone(),
         device: status.device.clone(),
         ways: status.node_routes.clone(),
+        firewall: status.firewall_kind.as_ref().map(ToString::to_string),
     })
 }
 
@@ -250,6 +251,7 @@ fn attached(status: Status, topology: Option<&Topology>) -> Attached {
         maps: status.map_usage,
         paths: status.paths,
         path_mtus: status.path_mtus,
+        firewall: status.firewall,
     }
 }
 

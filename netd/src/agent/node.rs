@@ -441,14 +441,16 @@ impl NodeAgent {
         let Some(dataplane) = &mut self.dataplane else {
             return;
         };
-        let usage = dataplane.last_status().map_usage.clone();
+        let observed =
+            |status: &dataplane::Status| (status.map_usage.clone(), status.firewall_kind.clone());
+        let before = observed(dataplane.last_status());
         if let Err(error) = dataplane.collect_garbage() {
             warn!(error = model::chain(&error), "flows are not cleaned up");
         }
-        let has_other_usage = dataplane.last_status().map_usage != usage;
+        let has_changed = observed(dataplane.last_status()) != before;
         match dataplane.maintain().await {
             Some(report) if report.repaired.is_empty() => {
-                if has_other_usage {
+                if has_changed {
                     self.report_usage();
                 }
                 return;

@@ -36,6 +36,7 @@ fn config(dir: &Path) -> Config {
         | Command::Shutdown(_)
         | Command::Hold(_)
         | Command::HoldApi
+        | Command::HoldSinks
         | Command::HoldAddresses { .. }
         | Command::Tunnel(_)
         | Command::Manual(_) => {

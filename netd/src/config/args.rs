@@ -37,6 +37,8 @@ pub(crate) enum Command {
     Hold(PathBuf),
     /// Hold the sockets of the API; standard input is a connection to netd.
     HoldApi,
+    /// Hold the sinks of the data plane; standard input listens for the end.
+    HoldSinks,
     /// Prolong an instance's floating addresses after the end of standard input.
     HoldAddresses(String),
     /// Write the manual into a directory.
@@ -54,6 +56,7 @@ impl Command {
             Some(("tunnel", it)) => Self::Tunnel(operand(it, "INSTANCE")),
             Some(("hold", it)) => Self::Hold(operand(it, "PLACE")),
             Some(("hold-api", _)) => Self::HoldApi,
+            Some(("hold-sinks", _)) => Self::HoldSinks,
             Some(("hold-addresses", it)) => Self::HoldAddresses(operand(it, "INSTANCE")),
             Some(("manual", it)) => Self::Manual(operand(it, "DIRECTORY")),
             Some((name, _)) => unreachable!("`command_line` has no subcommand {name}"),
@@ -110,7 +113,7 @@ fn described(name: &'static str, about: &'static str, details: &str) -> clap::Co
     clap::Command::new(name).about(about).long_about(long)
 }
 
-fn hidden_commands() -> [clap::Command; 5] {
+fn hidden_commands() -> [clap::Command; 6] {
     let hidden = |name, operand: Arg, about: &'static str| {
         let command = clap::Command::new(name).hide(true);
         command.about(about).arg(operand.required(true))
@@ -131,6 +134,11 @@ fn hidden_commands() -> [clap::Command; 5] {
             "hold-api",
             path("PLACE").help("Its own socket, which tells instances apart in process lists"),
             "Keep the API's sockets open while netd restarts (internal; standard input is a connection to netd)",
+        ),
+        hidden(
+            "hold-sinks",
+            path("PLACE").help("Its own socket, which tells instances apart in process lists"),
+            "Let published ports ask the host's firewall while netd restarts (internal; standard input is a listening socket)",
         ),
         hidden(
             "hold-addresses",

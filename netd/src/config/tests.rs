@@ -12,6 +12,7 @@ fn typed(line: &str) -> Given {
         | Command::Cleanup(given, _) => given,
         Command::Hold(_)
         | Command::HoldApi
+        | Command::HoldSinks
         | Command::HoldAddresses(_)
         | Command::Tunnel(_)
         | Command::Manual(_) => Given::default(),

@@ -8,6 +8,7 @@ use dataplane::{
     NetId, Network, Published, Rate, Service,
 };
 use ipnetwork::IpNetwork;
+use model::firewall::Firewall;
 use model::persistent::OrdMap;
 use model::{
     EndpointName, Family, NetworkName, NodeName, PerFamily, PublishMode, Returns, ServiceName, Vni,
@@ -287,6 +288,9 @@ impl Part<'_> {
             is_forwarded: false,
             from: frontend.scope.from.iter().collect(),
             handover: port.and_then(|_| self.topology.steering.handover(name)),
+            obeys_firewall: port.is_some_and(|number| {
+                self.topology.firewall(name, number, &frontend.scope) == Firewall::Obey
+            }),
             rate: rate.map(|it| Rate {
                 count: it.count,
                 is_per_minute: it.is_per_minute,

@@ -149,6 +149,7 @@ impl Reader {
             addresses: self.strings(table, "addresses"),
             returns: self.string(table, "return"),
             from: self.strings(table, "from"),
+            firewall: self.string(table, "firewall"),
         }
     }
 

@@ -177,6 +177,7 @@ fn port(clients: &str) -> PublishSpec {
         returns: Returns::Via,
         from: clients.parse().unwrap(),
         is_within_labels: false,
+        firewall: None,
         addresses: [].into(),
     }
 }

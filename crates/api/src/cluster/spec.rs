@@ -146,6 +146,9 @@ pub struct Publish {
     /// The addresses of nodes on which the port answers; left out for all. `0.0.0.0` ends such a restriction.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<std::net::IpAddr>,
+    /// `obey` or `bypass` changes the port's relation to the host's firewall. Only requests have this: the list of ports shows the result.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub firewall: Option<String>,
 }
 
 /// A task that is to be. A task whose service says something else is replaced.

@@ -175,6 +175,7 @@ impl World {
                 returns: Returns::Via,
                 from: model::Sources::default(),
                 is_within_labels: false,
+                firewall: None,
                 addresses: [].into(),
             },
         };

@@ -67,6 +67,7 @@ impl Lowering<'_> {
             algorithm: None,
             affinity: 0,
             direct_return: false,
+            firewall: None,
             from: Vec::new(),
             addresses: vec![
                 address.map_or(Ipv4Addr::UNSPECIFIED.into(), |stated| stated.to_canonical()),

@@ -167,6 +167,7 @@ fn publish(port: Option<i64>, mode: PublishMode) -> PublishSpec {
         returns: Returns::default(),
         from: Sources::default(),
         is_within_labels: false,
+        firewall: None,
         addresses: [].into(),
     }
 }

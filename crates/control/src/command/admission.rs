@@ -21,7 +21,7 @@ use model::spec::{Mode, ServiceSpec, SwarmClaim};
 use self::proposal::Proposal;
 use super::finding::Finding;
 use super::volume::{FoundCopy, adopt_volumes};
-use super::{CommandError, UpkeepRefusal, check_version, service};
+use super::{CommandError, UpkeepRefusal, check_version, firewall, service};
 use crate::change::{copy_label, is_same_in_files};
 use crate::draft::Draft;
 use crate::object::{Kind, Service, UnnamedVolumes};
@@ -147,6 +147,10 @@ pub fn admit<'a, R: Into<Request<'a>>>(
         service.ties.clone_from(&proposal.ties)
     });
     adopt_volumes(&mut next, id, &request.observed.copies)?;
+    firewall::apply_stated(&mut next, &proposal.firewall)?;
+    if proposal.is_of_takeover {
+        firewall::keep_open(&mut next, id);
+    }
     if request.verb.files().is_none() {
         refuse(refusals::after_change(&before, &next, &proposal))?;
         releases::note_other_client(&mut next, present, Some(&proposal.spec));

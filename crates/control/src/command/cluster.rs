@@ -34,6 +34,7 @@ pub fn create_cluster(
     set_routed(draft, cluster.spec.routed)?;
     draft.put(cluster);
     draft.put(first);
+    crate::restrictions::firewall::begin(draft);
     let ingress = create_network(
         draft,
         NetworkSpec {

@@ -4,7 +4,6 @@ pub(super) mod holders;
 pub(super) mod ports;
 pub(super) mod reach;
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use model::Id;
 
 use super::{BadEdge, CommandError};
 use crate::draft::Draft;
-use crate::object::{Edge, FloatingAddress, Meta, Network, Node};
+use crate::object::{Edge, FloatingAddress, Network, Node};
 
 /// Maximum number of floating addresses.
 const MAX_ADDRESSES: usize = 256;
@@ -160,13 +159,7 @@ fn change<T>(
 ) -> Result<T, CommandError> {
     let mut edge = match draft.get::<Edge>(Edge::ID) {
         Some(edge) => Edge::clone(edge),
-        None => Edge {
-            id: Edge::ID,
-            meta: Meta::default(),
-            addresses: BTreeMap::new(),
-            blocks: BTreeMap::new(),
-            routed: false,
-        },
+        None => Edge::empty(),
     };
     let now = draft.time();
     edge.blocks.retain(|_, end| end.is_none_or(|it| it > now));

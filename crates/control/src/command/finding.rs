@@ -95,6 +95,9 @@ codes! {
     FilesReturned "files-returned" Note
         "The service gets the unnamed volumes or the tied directories of the removed service with its name."
         "To start empty, first remove the volumes.";
+    HostFirewall "host-firewall" Note
+        "A node has a firewall, which decides about the clients of a newly published port."
+        "Allow the port in that firewall.";
     KeptRestriction "kept-restriction" Note
         "A port has a rule that the request does not state, or a rollback keeps a present label."
         "Lift it with `netctl port open`, or with the value `any`.";

@@ -23,10 +23,25 @@ pub struct Edge {
     /// A copy of the cluster's setting: that object has keys, and no worker gets it.
     #[serde(default)]
     pub routed: bool,
+    /// The ports that bypass the host's firewall.
+    #[serde(default)]
+    pub bypasses: model::firewall::Bypasses,
 }
 
 impl Edge {
     pub const ID: Id = Id::new(1);
+
+    /// The edge of a cluster that has stored none yet.
+    pub(crate) fn empty() -> Self {
+        Self {
+            id: Self::ID,
+            meta: Meta::default(),
+            addresses: BTreeMap::new(),
+            blocks: BTreeMap::new(),
+            routed: false,
+            bypasses: model::firewall::Bypasses::All,
+        }
+    }
 }
 
 /// An address of the cluster. Nodes elect its holder by gossip.

@@ -14,6 +14,7 @@ const PROBLEM: &str = "netd.problem";
 const REJECTIONS: &str = "netd.rejections";
 const FORMAT: &str = "netd.format";
 const RUNTIME: &str = "netd.runtime";
+const FIREWALL: &str = "netd.firewall";
 const GENERIC: &str = "netd.generic-resources";
 const TUNNEL: &str = "netd.tunnel";
 const TUNNEL_SINCE: &str = "netd.tunnel-since";
@@ -92,6 +93,18 @@ impl Description {
     #[must_use]
     pub fn runtime(&self) -> &str {
         self.labels.get(RUNTIME).map_or("", String::as_str)
+    }
+
+    /// Adds the name of the host's firewall, if it has one.
+    pub fn set_firewall(&mut self, name: Option<String>) {
+        self.labels
+            .extend(name.map(|name| (FIREWALL.to_owned(), name)));
+    }
+
+    /// The name of the host's firewall, such as `ufw`.
+    #[must_use]
+    pub fn firewall(&self) -> Option<&str> {
+        self.labels.get(FIREWALL).map(String::as_str)
     }
 
     /// Adds the node's generic resources. The scheduler needs only their counts.

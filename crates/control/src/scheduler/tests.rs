@@ -353,6 +353,7 @@ fn host_port(protocol: Protocol) -> Published {
         returns: Returns::default(),
         from: model::Sources::default(),
         is_within_labels: false,
+        firewall: None,
         addresses: [].into(),
     };
     Published { spec, port }

@@ -8,29 +8,16 @@ use ipnetwork::IpNetwork;
 
 use super::{CheckInput, Finding};
 use crate::kernel::netlink::{self};
-use crate::kernel::nft;
 use crate::lower::ipsec::Direction;
 use crate::lower::ipsec::Policy;
 use crate::ports::{PortClaims, name};
 
 const CHECK: &str = "clients";
 
-/// Reports client lists, published ports that no client may connect to, and nftables rules that
-/// have no effect on published ports.
+/// Reports client lists, and published ports that no client may connect to.
 pub(super) fn check(input: &CheckInput) -> Vec<Finding> {
     let claims = &input.claims;
     let mut findings = lists(claims);
-    let ports = claims.published.iter().map(|it| (it.protocol, it.port));
-    let refused = nft::rejected_ports(&ports.collect()).unwrap_or_default();
-    findings.extend(refused.into_iter().map(|(chain, (protocol, port))| {
-        let port = name(protocol, port);
-        let message = format!(
-            "a rule refuses {port}, but clients reach the published port: the programs on uplinks see packets \
-             before nftables does"
-        );
-        let advice = "restrict clients with the port's `from`, or the node's ingress_from";
-        Finding::warn(CHECK, &chain, message, advice)
-    }));
     if input.publishes {
         let policies = netlink::policies().unwrap_or_default();
         let own = input.underlay.as_ref().map(|it| it.address);

@@ -8,7 +8,8 @@ use std::time::Instant;
 use tokio::sync::watch;
 
 use super::{Dataplane, OpenError, Settings, problem, refused};
-use crate::kernel::bpf::{self, LoadDrift, LoadError, LoadOptions, Pins, TableError};
+use crate::host_firewall::Watcher;
+use crate::kernel::bpf::{self, LoadDrift, LoadError, LoadOptions, Pins, Sinks, TableError};
 use crate::kernel::netlink::Netlink;
 use crate::kernel::requirements;
 use crate::lock::{self, Lock};
@@ -64,6 +65,10 @@ impl Dataplane {
         let (programs, maps, samples) = bpf::load(pins, loading).map_err(|error| OpenError {
             problems: vec![load_problem(&error)],
         })?;
+        let sinks = Sinks::open(&programs, &maps.firewall).map_err(refused)?;
+        let firewall = Watcher::start(maps.firewall.clone())
+            .await
+            .map_err(refused)?;
         let adopted = programs.adopt().map_err(refused)?;
         let attach = programs.attach_method().as_str();
         tracing::debug!(links = adopted.len(), attach, "kernel programs loaded");
@@ -80,6 +85,8 @@ impl Dataplane {
             programs,
             router: Router::start(maps.routing.clone(), Netlink::open().map_err(refused)?),
             path_sizes: PathSizes::start(maps.routing.clone()),
+            sinks,
+            firewall,
             memberships: Memberships::default(),
             members: Lists::new(),
             route_mtus: tokio::task::JoinSet::new(),
@@ -118,6 +125,7 @@ impl Dataplane {
         };
         // Forwarding is judged by the first pass, which adds the rules that it needs.
         dataplane.status.problems = requirements::warnings("");
+        dataplane.status.firewall_kind = dataplane.firewall.kind.borrow().clone();
         Node::observe(&dataplane.netlink).await.map_err(refused)?;
         Ok(dataplane)
     }

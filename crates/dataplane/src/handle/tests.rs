@@ -121,6 +121,7 @@ fn desired(tasks: &[&Namespace]) -> Desired {
         is_forwarded: false,
         rate: None,
         handover: None,
+        obeys_firewall: false,
         from: Vec::new(),
         backends: backends_of(&desired, NetId(net)),
     };

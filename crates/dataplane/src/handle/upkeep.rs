@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use abi::{Load, RemoteLoad};
 
 use super::{Dataplane, Report};
-use crate::kernel::bpf::{TableError, now_ns};
+use crate::kernel::bpf::{PinError, TableError, now_ns};
 use crate::kernel::heap::trim_heap;
 use crate::lower::direct_return;
 use crate::read::{ReadError, failure};
@@ -40,9 +40,18 @@ impl Dataplane {
             self.expire_tables().ok()?;
         }
         Some(Report {
-            repaired: self.programs.restore_pins().ok()?,
+            repaired: self.restore_pins().ok()?,
             ..Report::default()
         })
+    }
+
+    /// Recreates the pins that another program has deleted, and returns their descriptions.
+    pub(super) fn restore_pins(&self) -> Result<Vec<String>, PinError> {
+        let mut repaired = self.programs.restore_pins()?;
+        if self.sinks.restore_pin(self.programs.pins())? {
+            repaired.push("pin of program select_sink".to_owned());
+        }
+        Ok(repaired)
     }
 
     /// As [`crate::Reader::loads`], for these backends only.
@@ -83,6 +92,7 @@ impl Dataplane {
     /// When a map cannot be accessed.
     pub fn collect_garbage(&mut self) -> Result<usize, ReadError> {
         self.consumed.take_samples();
+        self.status.firewall_kind = self.firewall.kind.borrow().clone();
         let removed = self.maps.collect_garbage(now_ns()).map_err(failure)?;
         if !self.is_growing {
             self.make_room().map_err(failure)?;

@@ -16,8 +16,8 @@ const NFT: [(&str, &str); 2] = [
 ];
 /// The legacy variants, with the lists of their tables. Listing a table would create it.
 const LEGACY: [(&str, &str); 2] = [
-    ("iptables-legacy", "/proc/net/ip_tables_names"),
-    ("ip6tables-legacy", "/proc/net/ip6_tables_names"),
+    ("iptables-legacy", "/proc/thread-self/net/ip_tables_names"),
+    ("ip6tables-legacy", "/proc/thread-self/net/ip6_tables_names"),
 ];
 
 /// The table `filter` of one variant of iptables.
@@ -101,6 +101,12 @@ pub(crate) fn legacy_tools() -> impl Iterator<Item = &'static str> {
     };
     let tools = LEGACY.into_iter();
     tools.filter_map(move |(tool, names)| has_filter(names).then_some(tool))
+}
+
+/// Whether a legacy variant has any table. No event announces one.
+pub(crate) fn has_legacy_tables() -> bool {
+    let has_tables = |names| fs::read(names).is_ok_and(|text| !text.is_empty());
+    LEGACY.into_iter().any(|(_, names)| has_tables(names))
 }
 
 /// The tables of all variants that can be read.

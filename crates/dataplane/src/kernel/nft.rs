@@ -2,7 +2,6 @@
 
 mod evaluate;
 mod guard;
-mod rejected_ports;
 mod source_nat;
 
 use std::collections::BTreeSet;
@@ -15,7 +14,6 @@ use serde_json::{Value, json};
 
 pub(crate) use self::evaluate::{Packet, PacketVerdict, evaluate, forwards};
 pub(crate) use self::guard::dropped;
-pub(crate) use self::rejected_ports::rejected_ports;
 pub(crate) use self::source_nat::source_nat_into;
 use crate::kernel_state::{Firewall, Masquerade};
 
@@ -40,6 +38,19 @@ pub(crate) struct DroppingChain {
     pub(crate) hook: String,
     /// Family, table and chain.
     pub(crate) name: String,
+}
+
+/// A chain of any table.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
+pub(crate) struct Chain {
+    pub(crate) family: String,
+    pub(crate) table: String,
+    pub(crate) name: String,
+    /// Only base chains have a hook, a type and a policy.
+    pub(crate) hook: Option<String>,
+    #[serde(rename = "type")]
+    pub(crate) kind: Option<String>,
+    pub(crate) policy: Option<String>,
 }
 
 /// The priority before connection tracking (`NF_IP_PRI_RAW`).
@@ -74,7 +85,25 @@ pub(crate) fn tables() -> Result<Vec<String>, NftError> {
 
 /// Chains of other programs that drop forwarded or received packets by default.
 pub(crate) fn dropping_chains() -> Result<Vec<DroppingChain>, NftError> {
-    Ok(read_dropping(&list(&["list", "chains"])?))
+    let dropping = chains()?
+        .into_iter()
+        .filter(|chain| chain.policy.as_deref() == Some("drop"));
+    let named = dropping.filter_map(|chain| {
+        Some(DroppingChain {
+            hook: chain
+                .hook
+                .filter(|hook| hook == "forward" || hook == "input")?,
+            name: [chain.family, chain.table, chain.name].join(" "),
+        })
+    });
+    Ok(named.collect())
+}
+
+/// The chains of all tables.
+pub(crate) fn chains() -> Result<Vec<Chain>, NftError> {
+    let answer = list(&["list", "chains"])?;
+    let chains = items(&answer, "chain").map(serde::Deserialize::deserialize);
+    chains.collect::<Result<_, _>>().map_err(NftError::Answer)
 }
 
 fn ruleset(firewall: &Firewall) -> Value {
@@ -301,20 +330,6 @@ fn read_port(value: Option<&Value>) -> u16 {
         .and_then(Value::as_u64)
         .and_then(|port| u16::try_from(port).ok())
         .unwrap_or_default()
-}
-
-fn read_dropping(answer: &Value) -> Vec<DroppingChain> {
-    items(answer, "chain")
-        .filter(|chain| chain["policy"] == "drop")
-        .filter_map(|chain| {
-            let hook = chain["hook"].as_str()?;
-            let name = ["family", "table", "name"].map(|key| chain[key].as_str().unwrap_or("?"));
-            matches!(hook, "forward" | "input").then(|| DroppingChain {
-                hook: hook.to_owned(),
-                name: name.join(" "),
-            })
-        })
-        .collect()
 }
 
 /// The objects of one kind in nft's output.

@@ -32,6 +32,8 @@ const ROUTE_PROTOCOL: usize = 5;
 /// `struct nfgenmsg`; the first attribute of every message type is the table's name.
 const TABLE_HEADER: usize = 4;
 const TABLE_NAME: u16 = 1;
+/// The low bytes of the types of messages that delete or destroy a table, or add, delete or destroy a chain (`enum nf_tables_msg_types`).
+const CHAIN_CHANGES: [u16; 5] = [2, 26, 3, 5, 27];
 
 /// Reports that a relevant object has changed.
 #[derive(Debug)]
@@ -66,6 +68,17 @@ impl Notifications {
     pub(crate) fn table(table: String) -> io::Result<Self> {
         Self::open(NETLINK_NETFILTER, &NFTABLES, move |_, body| {
             text(body, TABLE_HEADER, TABLE_NAME) == Some(&table)
+        })
+    }
+
+    /// Subscribes to the chains that other programs add to nftables or remove.
+    ///
+    /// # Errors
+    /// When the kernel rejects the subscription.
+    pub(crate) fn foreign_chains() -> io::Result<Self> {
+        Self::open(NETLINK_NETFILTER, &NFTABLES, |kind, body| {
+            let table = text(body, TABLE_HEADER, TABLE_NAME);
+            CHAIN_CHANGES.contains(&(kind & 0xff)) && !table.is_some_and(names::is_own_table)
         })
     }
 

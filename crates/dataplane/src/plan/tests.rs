@@ -155,6 +155,7 @@ fn desired(case: &Case) -> Desired {
             is_forwarded: false,
             rate: None,
             handover: None,
+            obeys_firewall: false,
             from: prefixes(&["10.0.0.0/8", "10.1.0.0/16"], case.uplinks - 1),
             backends,
         };

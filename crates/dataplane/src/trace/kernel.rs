@@ -11,6 +11,7 @@ use abi::{
 };
 
 use super::{Entry, Packet, PacketPath, Tables, simulate};
+use crate::host_firewall::HostFirewall;
 use crate::kernel::bpf::{Maps, TableError, now_ns};
 use crate::policy::{Connection, Identities, Judgement, Policy};
 use crate::read::{ReadError, ReadFailure};
@@ -55,6 +56,7 @@ struct Kernel<'a> {
     policy: &'a Policy,
     identities: &'a Identities,
     paths: Paths,
+    firewall: Option<HostFirewall>,
     error: RefCell<Option<TableError>>,
 }
 
@@ -70,6 +72,7 @@ impl Reader {
             policy: &self.policy,
             identities: &self.identities,
             paths: self.paths.borrow().clone(),
+            firewall: self.host_firewall(),
             error: RefCell::new(None),
         };
         let path = simulate(&kernel, entry, packet);
@@ -116,6 +119,10 @@ impl Kernel<'_> {
 }
 
 impl Tables for Kernel<'_> {
+    fn host_firewall(&self) -> Option<&HostFirewall> {
+        self.firewall.as_ref()
+    }
+
     fn masquerade(&self) -> Option<abi::PortRange> {
         self.read(self.maps.masquerade.get(&0))
             .filter(|it| it.first != 0)

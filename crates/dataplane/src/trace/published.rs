@@ -180,6 +180,9 @@ impl Simulation<'_> {
                 if source.is_martian() || (is_outside && self.tables.is_own(source)) {
                     return Err(DropReason::Martian.into());
                 }
+                if is_outside {
+                    self.ask_firewall(&service)?;
+                }
                 self.open_published(&service, net, ifindex)
                     .map_err(Stop::reported)?
             }
@@ -189,6 +192,33 @@ impl Simulation<'_> {
             self.translate(&flow);
         }
         self.send_to_target(net, &flow.delivery, flow.backend)
+    }
+
+    /// Only a real packet gets the firewall's verdict, so this names what the firewall has done last.
+    fn ask_firewall(&mut self, service: &Service) -> Result<(), Stop> {
+        let Some(firewall) = self.tables.host_firewall() else {
+            return Ok(());
+        };
+        let packet = self.path.packet;
+        let port = (packet.destination.port(), packet.protocol);
+        let refused = firewall
+            .refused
+            .iter()
+            .find(|refused| (refused.port, refused.protocol) == port);
+        let found = match refused {
+            _ if service.flags & service_flag::FIREWALLED == 0 => {
+                format!("the port bypasses {}", firewall.kind)
+            }
+            Some(refused) => firewall.describe(refused),
+            None => format!("{} decides; assumed to admit the client", firewall.kind),
+        };
+        self.record("firewall", crate::ports::name(port.1, port.0), found);
+        if refused.is_some_and(|refused| refused.client == packet.source.ip()) {
+            return Err(Stop::Unknown(
+                "the host's firewall has refused this client's last attempt",
+            ));
+        }
+        Ok(())
     }
 
     fn open_published(

@@ -126,6 +126,7 @@ mod tests {
     /// A service with settings that Docker's form cannot express.
     fn current() -> wire::ServiceSpec {
         let publish = |port, from: &[&str]| wire::Publish {
+            firewall: None,
             port: Some(port),
             target: 80,
             protocol: api::Protocol::Tcp,

@@ -189,4 +189,7 @@ pub struct PublishSpec {
     /// The addresses of nodes on which it answers; none for all.
     #[serde(default)]
     pub addresses: std::collections::BTreeSet<std::net::IpAddr>,
+    /// Only a request has this. Managers move it to the cluster's record of bypasses.
+    #[serde(default)]
+    pub firewall: Option<crate::firewall::Firewall>,
 }

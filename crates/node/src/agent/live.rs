@@ -368,6 +368,8 @@ pub struct Attached {
     pub paths: dataplane::Paths,
     /// The largest outer packet to each other node in bytes, by underlay address.
     pub path_mtus: BTreeMap<IpAddr, u32>,
+    /// The host's firewall; `None` without one.
+    pub firewall: Option<dataplane::HostFirewall>,
 }
 
 /// A task's attachment as it is in the kernel.

@@ -173,4 +173,6 @@ pub struct Applied {
     pub device: Option<String>,
     /// How packets get to each other node.
     pub ways: BTreeMap<IpAddr, NodeRoute>,
+    /// The name of the host's firewall; `None` without one.
+    pub firewall: Option<String>,
 }

@@ -1,6 +1,7 @@
 //! Addresses, ports and namespaces of this node's own containers.
 
 mod connect;
+mod firewall;
 mod interfaces;
 mod ports;
 
@@ -22,6 +23,7 @@ use topology::{
 };
 use tracing::warn;
 
+use super::bypasses::StoredBypasses;
 use super::lock;
 use super::networks::{NetworkError, Networks, SUFFIX, StoredNetwork};
 use super::record::Record;
@@ -62,6 +64,7 @@ struct Places {
     block: Option<Ipv4Addr>,
     containers: BTreeMap<Id, (u16, LocalContainer)>,
     networks: Networks,
+    bypasses: StoredBypasses,
 }
 
 /// Where a container is, to be written down.
@@ -160,11 +163,12 @@ pub(super) fn namespace_owners(instance: &str) -> impl Iterator<Item = Id> {
 }
 
 impl Network {
-    pub(super) fn new(instance: String, networks: Networks) -> Self {
+    pub(super) fn new(instance: String, networks: Networks, bypasses: StoredBypasses) -> Self {
         Self {
             instance,
             places: Mutex::new(Places {
                 networks,
+                bypasses,
                 ..Places::default()
             }),
             part: watch::Sender::default(),
@@ -344,8 +348,9 @@ impl Network {
         places: &Places,
         (who, spec): (Identity<'_>, &ContainerSpec),
         place: &Place,
-        published: Vec<LocalPort>,
+        mut published: Vec<LocalPort>,
     ) -> LocalContainer {
+        firewall::mark(&mut published, who.name, &places.bypasses);
         let (block, number) = (place.block, place.number);
         let address = |quarter: u32| {
             let v4 = u32::from(block) + quarter * QUARTER + u32::from(number);

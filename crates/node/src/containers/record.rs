@@ -65,6 +65,9 @@ pub struct Record {
     /// Its published ports.
     #[serde(default)]
     pub ports: Vec<api::ContainerPort>,
+    /// False in the records of releases before 0.11.0, whose ports get a bypass of the host's firewall.
+    #[serde(default)]
+    pub(super) knows_firewall: bool,
 }
 
 impl Record {
@@ -89,6 +92,7 @@ impl Record {
             place: None,
             task: None,
             ports: Vec::new(),
+            knows_firewall: true,
         }
     }
 

@@ -31,6 +31,9 @@ pub enum BadSpec {
     /// It refers to something that is not there.
     #[error(transparent)]
     Find(#[from] FindError),
+    /// A port's relation to the firewall is unknown.
+    #[error(transparent)]
+    Firewall(#[from] model::firewall::BadFirewall),
     /// Its name is none.
     #[error(transparent)]
     Name(#[from] BadObjectName),
@@ -306,6 +309,7 @@ fn publish(spec: &wire::Publish) -> Result<PublishSpec, BadSpec> {
         from,
         rate,
         is_within_labels: false,
+        firewall: spec.firewall.as_deref().map(str::parse).transpose()?,
         addresses,
     })
 }

@@ -133,6 +133,7 @@ fn publish(port: &PublishSpec) -> wire::Publish {
         algorithm: Some(port.balancing.algorithm.to_string()),
         affinity: port.balancing.affinity.seconds(),
         direct_return: port.returns == Returns::Direct,
+        firewall: None,
         from: port.from.iter().map(|it| it.to_string()).collect(),
         rate: port.rate.map(|it| it.to_string()),
         addresses: port.addresses.iter().copied().collect(),

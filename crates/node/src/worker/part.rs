@@ -121,6 +121,7 @@ fn steering(assignment: &Assignment, service: &Service) -> Vec<(String, ServiceS
         generation: service.meta.version,
         prefer: service.spec.prefer(),
         handover: service.spec.handover(),
+        bypassed: BTreeSet::new(),
         rates: service.endpoint.ports.iter().filter_map(rate).collect(),
     };
     // A service without addresses and ports may be a removed one, whose name another has by now.
@@ -144,9 +145,8 @@ fn own_steering(assignment: &Assignment, task: &Task) -> Option<(String, Service
         .filter_map(|(it, port)| Some(((port, it.spec.protocol), service.spec.rate(&it.spec)?)));
     let settings = ServiceSteering {
         generation: service.meta.version,
-        prefer: Prefer::default(),
         rates: rates.collect(),
-        handover: None,
+        ..ServiceSteering::default()
     };
     (!settings.rates.is_empty()).then(|| (full_name(assignment, task), settings))
 }

@@ -40,7 +40,7 @@ pub(super) const RULES: Rules = rules! {
         unlock_key rotate_unlock_key replace_authority join_tokens rotate_token
         remove force_remove_node create_service create_data update_data attach create_network update_network
         migration_step takeover write_takeover forget_takeover plan_service plan_stack remove_stack tokens create_token remove_token check_token
-        create_address move_address update_address remove_address add_blocks remove_block change_port_rule
+        create_address move_address update_address remove_address add_blocks remove_block change_port_rule change_port_firewall
         pull_image push_image image_digest check_login save_images load_images import_image
         build_image prune_builds tag_image remove_image prune_images
         enable_backups disable_backups start_backups check_backups restore_volumes restore_cluster node_backup

@@ -83,7 +83,7 @@ where
 }
 
 /// A warning of the nodes that a change of access may not reach: their kernels go on serving clients.
-pub(super) async fn unreached(agent: &ThisNode, state: &State) -> Option<String> {
+pub(crate) async fn unreached(agent: &ThisNode, state: &State) -> Option<String> {
     let nodes = silent_nodes(agent, state).await;
     (!nodes.is_empty()).then(|| {
         format!("nodes that do not answer may keep the earlier ports and restrictions: {nodes}; if this takes access away from tasks there, the other nodes take these out of their services within about 10 s, even for allowed clients; containers and the addresses of tasks stay reachable")

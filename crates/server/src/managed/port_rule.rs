@@ -1,7 +1,10 @@
 //! The rules of published numbers.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use api::{Accepted, Port, PortMode, PortRuleChange};
-use control::{State, command};
+use control::{Limits, Number, State, command};
+use model::firewall::Firewall;
 use model::spec::ServiceSpec;
 
 use super::spec::Same as _;
@@ -45,44 +48,51 @@ pub(crate) async fn change(agent: &ThisNode, change: &PortRuleChange) -> Result<
     })
 }
 
-/// A row for each rule whose number is not among the `served` ports.
+/// A row for each rule and each bypass whose number is not among the `served` ports.
 pub(crate) fn idle(state: &State, served: &[Port]) -> Vec<Port> {
-    let served =
-        std::collections::BTreeSet::from_iter(served.iter().map(|port| (port.port, port.protocol)));
-    let rows =
-        control::port_rules(state)
-            .into_iter()
-            .map(|((port, protocol), (limits, service))| {
-                let (protocol, service) = (
-                    protocol.same(),
-                    service
-                        .map(|service| service.spec.name.to_string())
-                        .unwrap_or_default(),
-                );
-                Port {
-                    id: format!("{port}/{protocol}"),
-                    name: service.clone(),
-                    service,
-                    port: port.get(),
-                    target: 0,
-                    protocol,
-                    algorithm: String::new(),
-                    affinity: 0,
-                    mode: PortMode::Ingress,
-                    nodes: Vec::new(),
-                    addresses: limits.addresses.iter().copied().collect(),
-                    r#return: String::new(),
-                    from: limits
-                        .from
-                        .iter()
-                        .map(|prefix| prefix.to_string())
-                        .collect(),
-                    rate: limits.rate.map(|rate| rate.to_string()),
-                    handover: None,
-                    backends: 0,
-                    active: Some(0),
-                }
-            });
+    let served = BTreeSet::from_iter(served.iter().map(|port| (port.port, port.protocol)));
+    let mut rows = BTreeMap::new();
+    for (number, (limits, service)) in control::port_rules(state) {
+        let name = service.map_or("", |service| service.spec.name.as_str());
+        rows.insert(number, row(number, name, &limits));
+    }
+    for bypass in control::bypasses(state).into_iter().flatten() {
+        let number = bypass.number();
+        let row = rows
+            .entry(number)
+            .or_insert_with(|| row(number, "", &Limits::default()));
+        row.service.clone_from(&bypass.name);
+        row.name.clone_from(&bypass.name);
+        Firewall::Bypass.as_str().clone_into(&mut row.firewall);
+    }
+    let rows = rows.into_values();
     rows.filter(|row| !served.contains(&(row.port, row.protocol)))
         .collect()
+}
+
+fn row((port, protocol): Number, service: &str, limits: &Limits) -> Port {
+    Port {
+        id: format!("{port}/{protocol}"),
+        name: service.to_owned(),
+        service: service.to_owned(),
+        port: port.get(),
+        target: 0,
+        protocol: protocol.same(),
+        algorithm: String::new(),
+        affinity: 0,
+        mode: PortMode::Ingress,
+        nodes: Vec::new(),
+        addresses: limits.addresses.iter().copied().collect(),
+        r#return: String::new(),
+        from: limits
+            .from
+            .iter()
+            .map(|prefix| prefix.to_string())
+            .collect(),
+        rate: limits.rate.map(|rate| rate.to_string()),
+        handover: None,
+        firewall: Firewall::Obey.as_str().to_owned(),
+        backends: 0,
+        active: Some(0),
+    }
 }

@@ -163,6 +163,7 @@ async fn a_spec_that_was_read_changes_nothing() {
 
     let mut spec = web();
     spec.ports.push(Publish {
+        firewall: None,
         port: Some(8080),
         target: 80,
         protocol: Protocol::Tcp,

@@ -222,6 +222,7 @@ fn state(dir: &Path) -> State {
         topology: Some(Arc::new(topology())),
         conflicts: Arc::default(),
         applied: Some(Applied {
+            firewall: None,
             underlay: "eth0".to_owned(),
             address: ip("192.0.2.11"),
             underlay_mtu: 1500,
@@ -423,6 +424,7 @@ fn attached() -> Attached {
         maps: Vec::new(),
         paths: BTreeMap::new(),
         path_mtus: BTreeMap::new(),
+        firewall: None,
     }
 }
 

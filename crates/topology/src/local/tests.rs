@@ -12,6 +12,7 @@ fn part() -> LocalPart {
         v6: None,
     };
     let port = |number| LocalPort {
+        firewall: Firewall::Obey,
         mapping: PortMapping {
             port: Port::try_from(number).unwrap(),
             target: Port::try_from(80).unwrap(),

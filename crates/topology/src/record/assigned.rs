@@ -220,6 +220,7 @@ fn publish((port, spec): &(Port, PublishSpec)) -> raw::Publish {
             addresses => texts(&addresses).into(),
         },
         returns: spec.returns.as_str().into(),
+        firewall: Field::Absent,
         from: from.map_or(Field::Absent, Into::into),
     }
 }

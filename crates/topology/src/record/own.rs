@@ -46,11 +46,15 @@ impl OwnRecords {
         written: raw::Topology,
         place: &Place,
     ) -> Result<Self, Vec<Failure<Line, ProblemKind>>> {
-        let own = Self {
-            file: complete(written, place)?,
-            ..Self::default()
+        let file = complete(written, place)?;
+        let settings = validate(&file)?.steering.services.into_iter();
+        let steering = NodeSteering {
+            zone: None,
+            services: settings
+                .map(|(name, settings)| (name.to_string(), settings))
+                .collect(),
         };
-        own.alone().map(|_| own)
+        Ok(Self { file, steering })
     }
 
     /// `None` if the record of the node itself is missing.

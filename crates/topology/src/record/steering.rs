@@ -12,8 +12,14 @@ pub(super) const STEERING: &str = "steering/";
 /// Prefix of the key of its handover. It sorts before the service's key, so that nodes get it first.
 pub(super) const HANDOVER: &str = "handover/";
 
+/// Prefix of the key of its ports that bypass the host's firewall.
+pub(super) const BYPASS: &str = "bypass/";
+
 pub(super) fn has_key(key: &str) -> bool {
-    key == ZONE || key.starts_with(STEERING) || key.starts_with(HANDOVER)
+    key == ZONE
+        || [STEERING, HANDOVER, BYPASS]
+            .iter()
+            .any(|prefix| key.starts_with(prefix))
 }
 
 impl NodeSteering {
@@ -24,7 +30,13 @@ impl NodeSteering {
             .services
             .iter()
             .filter_map(|(name, it)| Some((format!("{HANDOVER}{name}"), encode(&it.handover?))));
-        zone.chain(handovers).chain(
+        let bypassing = self
+            .services
+            .iter()
+            .filter(|(_, settings)| !settings.bypassed.is_empty());
+        let bypasses = bypassing
+            .map(|(name, settings)| (format!("{BYPASS}{name}"), encode(&settings.bypassed)));
+        zone.chain(handovers).chain(bypasses).chain(
             self.services
                 .iter()
                 .map(|(name, it)| (format!("{STEERING}{name}"), encode(it))),
@@ -33,7 +45,7 @@ impl NodeSteering {
 
     /// Other and malformed records are left out.
     pub(crate) fn decode<'a>(records: impl IntoIterator<Item = (&'a str, &'a Arc<[u8]>)>) -> Self {
-        let (mut steering, mut handovers) = (Self::default(), Vec::new());
+        let (mut steering, mut handovers, mut bypasses) = (Self::default(), Vec::new(), Vec::new());
         for (key, body) in records {
             if key == ZONE {
                 steering.zone = decode(body).ok();
@@ -43,10 +55,15 @@ impl NodeSteering {
                     .extend(decode(body).ok().map(|it| (name.to_owned(), it)));
             } else if let Some(name) = key.strip_prefix(HANDOVER) {
                 handovers.push((name.to_owned(), decode(body).ok()));
+            } else if let Some(name) = key.strip_prefix(BYPASS) {
+                bypasses.push((name.to_owned(), decode(body).unwrap_or_default()));
             }
         }
         for (name, handover) in handovers {
             steering.services.entry(name).or_default().handover = handover;
+        }
+        for (name, ports) in bypasses {
+            steering.services.entry(name).or_default().bypassed = ports;
         }
         steering
     }

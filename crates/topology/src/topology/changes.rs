@@ -70,6 +70,11 @@ fn services(old: &Topology, new: &Topology) -> BTreeSet<ServiceName> {
     if old.steering.zones != new.steering.zones {
         services.extend(new.steering.services.keys().cloned());
     }
+    if old.bypasses != new.bypasses {
+        let all = new.services.iter();
+        let publishers = all.filter(|(_, service)| !service.published.is_empty());
+        services.extend(publishers.map(|(name, _)| name.clone()));
+    }
     // An endpoint that comes or goes changes its services anyway.
     let updated =
         changes(&old.endpoints, &new.endpoints).filter(|(_, old, new)| old.and(*new).is_some());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use model::firewall::Bypasses;
 use model::persistent::OrdMap;
 use model::steering::Steering;
 use model::{BackendId, EndpointName, Family, NetworkName, PerFamily, Port, ServiceId};
@@ -70,6 +71,7 @@ impl Parts {
         let backends = numbering.backends.into_iter().collect();
         Topology {
             steering: Steering::default(),
+            bypasses: Bypasses::none(),
             data_path_port: self.data_path_port,
             ingress: self.networks.ingress.map(|it| {
                 let subnets = it.subnets.map(|subnet| subnet.value);

@@ -34,7 +34,11 @@ impl NodeAgent {
         let part = self.desired_state.part.as_ref();
         let next = part.and_then(|it| it.edge.as_ref()).or(none.as_ref());
         if let Some(next) = next.filter(|it| *it != self.edge.get()) {
+            let has_other_bypasses = next.bypasses != self.edge.get().bypasses;
             self.edge.change(|edge| edge.clone_from(next));
+            if has_other_bypasses && let Some(shared) = self.shared.clone() {
+                self.take(shared);
+            }
             // The topology may stay as it is.
             self.apply_due = Some(Instant::now());
         }

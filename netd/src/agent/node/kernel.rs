@@ -119,6 +119,7 @@ impl NodeAgent {
     /// Takes a data plane that has just been opened.
     pub(super) fn keep(&mut self, mut opened: Dataplane) {
         info!(instance = %self.config.instance, "data plane opened");
+        crate::sinks::hold(&self.config.instance, opened.sinks());
         if self.peers.is_none() {
             forget_others(&mut opened);
         }

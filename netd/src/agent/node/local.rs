@@ -29,15 +29,19 @@ impl NodeAgent {
         self.pass().await;
     }
 
-    /// Takes a topology, which is put into force by the next pass together with this node's containers.
+    /// Takes a topology, which is put into force by the next pass together with this node's containers and the cluster's bypasses.
     pub(super) fn take(&mut self, mut loaded: Loaded) {
         self.shared = Some(loaded.clone());
         self.conflicts = Arc::default();
         if !self.local.is_empty() {
-            let mut topology = Topology::clone(&loaded.topology);
-            let conflicts = topology.add_local(&self.config.node, &self.local);
-            self.conflicts = Arc::new(conflicts);
-            loaded.topology = Arc::new(topology);
+            let topology = Arc::make_mut(&mut loaded.topology);
+            self.conflicts = Arc::new(topology.add_local(&self.config.node, &self.local));
+        }
+        if self.config.source.is_managed() && !self.desired_state.is_alone {
+            let bypasses = &self.edge.get().bypasses;
+            Arc::make_mut(&mut loaded.topology)
+                .bypasses
+                .clone_from(bypasses);
         }
         self.pending = Some(loaded);
     }

@@ -63,6 +63,7 @@ async fn start(directory: &TempDir, address: &str, text: &str) -> Peers {
         | Command::Shutdown(_)
         | Command::Hold(_)
         | Command::HoldApi
+        | Command::HoldSinks
         | Command::HoldAddresses { .. }
         | Command::Tunnel(_)
         | Command::Manual(_) => {

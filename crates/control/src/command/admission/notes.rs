@@ -11,7 +11,8 @@ use crate::command::access::Access;
 use crate::command::finding::{Code, Finding};
 use crate::command::volume::{obstacles, volume_notes};
 use crate::command::{
-    disruptions, edge, labels, policy, policy_paths, service, standalone, steering, upkeep,
+    disruptions, edge, firewall, labels, policy, policy_paths, service, standalone, steering,
+    upkeep,
 };
 use crate::object::stack_of;
 use crate::state::State;
@@ -47,6 +48,8 @@ pub(super) fn of(
     notes.extend(of_settings(before, spec, files));
     if is_changed {
         notes.extend(of_access(before, proposal, verb));
+        let present = proposal.present.as_ref().map(|present| &present.spec);
+        notes.extend(Code::HostFirewall.each(firewall::reminder(after, present, spec)));
         notes.extend(Code::Disruption.each(disruptions_of(before, proposal)));
     }
     notes

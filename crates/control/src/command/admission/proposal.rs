@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::Sources;
+use model::firewall::{Bypass, Firewall};
 use model::spec::{RestartCondition, ServiceSpec};
 
 use super::{Origin, Request, Verb, ties};
@@ -30,14 +31,20 @@ pub(super) struct Proposal {
     pub(super) lifted: Vec<&'static str>,
     /// The indexes of the ports for which it has stated `from=any` or `address=0.0.0.0`.
     pub(super) opened: BTreeSet<usize>,
+    /// The ports for which it has stated `firewall`.
+    pub(super) firewall: Vec<(Bypass, Firewall)>,
     /// The findings so far.
     pub(super) findings: Vec<Finding>,
 }
 
 impl Proposal {
     pub(super) fn new(state: &State, request: &Request<'_>) -> Result<Self, CommandError> {
-        let (present, spec) = request.verb.resolve(state)?;
+        let (present, mut spec) = request.verb.resolve(state)?;
+        let mut firewall = crate::command::firewall::take_stated(&mut spec)?;
+        // A rollback changes no restriction.
+        firewall.retain(|_| request.verb.states_spec());
         let mut proposal = Self {
+            firewall,
             present,
             spec,
             is_of_takeover: request.origin == Origin::Takeover,

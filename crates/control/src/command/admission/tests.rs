@@ -1,6 +1,7 @@
 //! A small cluster in which requests are admitted.
 
 mod codes;
+mod firewall;
 mod ports;
 mod reference;
 mod ties;

@@ -1,8 +1,9 @@
-//! Refusals of commands about floating addresses and blocks.
+//! Refusals of commands about floating addresses, blocks and bypasses.
 
 use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
+use model::{Port, Protocol};
 
 /// A command about the edge is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -25,6 +26,21 @@ pub enum BadEdge {
     /// A change of a node would take an address from its clients, or open a private port on it.
     #[error("{0}: to do that all the same, use `netctl node update`")]
     Stranded(String),
+    /// A bypass belongs to a name.
+    #[error(
+        "no service publishes {0}/{1}, and no container of this node does: publish the port first, or see `netctl port ls`"
+    )]
+    NotPublished(Port, Protocol),
+    /// A bypass belongs to a number.
+    #[error(
+        "the port to {0} has an automatic number, so it cannot state `firewall`: add published=NUMBER, or run `netctl port firewall` afterwards"
+    )]
+    FirewallWithoutNumber(Port),
+    /// Nodes of 0.10.0 ask no firewall.
+    #[error(
+        "the ports of services bypass the firewall until all nodes are upgraded: see `netctl cluster inspect`"
+    )]
+    FirewallDuringUpgrade,
     /// The kernel allows no such name.
     #[error("`{0}` is not the name of an interface")]
     Interface(String),

@@ -44,6 +44,7 @@ fn published(port: i64) -> Published {
         returns: Returns::default(),
         from: model::Sources::default(),
         is_within_labels: false,
+        firewall: None,
         addresses: [].into(),
     };
     Published { spec, port }

@@ -68,6 +68,7 @@ pub(super) fn services(tasks: &[&Namespace]) -> Desired {
             is_forwarded: false,
             rate: None,
             handover: None,
+            obeys_firewall: false,
             from: Vec::new(),
             backends: vec![id],
         };

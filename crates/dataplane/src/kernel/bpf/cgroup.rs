@@ -114,7 +114,7 @@ impl Pins {
         let directory = self.socket_hooks();
         fs::create_dir_all(&directory)
             .map_err(|source| PinError::new("create", &directory, source))?;
-        let link = sys::link_create_at_cgroup(program.as_fd(), cgroup.as_fd(), hook.attach_type())
+        let link = sys::link_create_at(program.as_fd(), cgroup.as_fd(), hook.attach_type())
             .map_err(|source| match source.raw_os_error() {
                 Some(libc::E2BIG) => CgroupError::Full { hook: hook.name() },
                 _ => CgroupError::Refused {

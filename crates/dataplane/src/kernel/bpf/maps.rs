@@ -10,7 +10,7 @@ use super::sys;
 use super::table::{CpuTable, Plain, Table, TableError};
 
 /// The pinned maps, by their names in the object.
-pub(super) const PINNED: [&str; 47] = [
+pub(super) const PINNED: [&str; 51] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",
@@ -23,10 +23,12 @@ pub(super) const PINNED: [&str; 47] = [
     "EMBRYOS",
     "ENCRYPTED",
     "ENDPOINTS",
+    "FIREWALL",
     "FLOWS",
     "FRAGMENTS",
     "IDENTITIES",
     "IFACES",
+    "INQUIRIES",
     "LATER_DROPS",
     "LEASES",
     "LOADS",
@@ -43,6 +45,7 @@ pub(super) const PINNED: [&str; 47] = [
     "PROBE",
     "PUBLISHED",
     "RATES",
+    "REFUSALS",
     "REPLIES",
     "ROLES",
     "ROUTE_MTUS",
@@ -52,6 +55,7 @@ pub(super) const PINNED: [&str; 47] = [
     "SETTINGS",
     "SHARES",
     "SIGHTINGS",
+    "SINKS",
     "SUBNETS",
     "TRAFFIC",
     "TUNNELS",
@@ -105,6 +109,7 @@ pub(crate) struct Maps {
     pub(crate) masqueraded: Table<abi::NatKey, abi::NatEntry>,
     pub(crate) members: Table<abi::MemberKey, abi::Member>,
     pub(crate) routing: Arc<RoutingMaps>,
+    pub(crate) firewall: Arc<FirewallMaps>,
     /// Filter for packets to trace.
     pub(crate) probe: Table<u32, abi::Probe>,
     /// The program that adds to `loads` on behalf of user space.
@@ -120,6 +125,15 @@ pub(crate) struct RoutingMaps {
     pub(crate) paths: Table<u32, abi::Path>,
     /// By prefix length, interface index × 2 (+ 1 for IPv4) and destination.
     pub(crate) route_mtus: Table<[u32; 6], u32>,
+}
+
+/// The maps through which the programs ask the host's firewall.
+#[derive(Debug)]
+pub(crate) struct FirewallMaps {
+    pub(crate) state: Table<u32, abi::FirewallState>,
+    pub(crate) refusals: Table<abi::RefusalKey, abi::Refusals>,
+    /// Written with the descriptors of the sockets.
+    pub(super) sinks: Table<u32, i32>,
 }
 
 impl Maps {
@@ -165,6 +179,11 @@ impl Maps {
             masquerade: table(pins, "MASQUERADE")?,
             masqueraded: table(pins, "MASQUERADED")?,
             members: table(pins, "MEMBERS")?,
+            firewall: Arc::new(FirewallMaps {
+                state: table(pins, "FIREWALL")?,
+                refusals: table(pins, "REFUSALS")?,
+                sinks: table(pins, "SINKS")?,
+            }),
             probe: table(pins, "PROBE")?,
             correct,
         })

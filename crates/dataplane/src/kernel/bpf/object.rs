@@ -6,7 +6,9 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
 use aya::maps::{MapError, RingBuf};
-use aya::programs::{CgroupSock, CgroupSockAddr, ProgramError, SchedClassifier, SockOps};
+use aya::programs::{
+    CgroupSock, CgroupSockAddr, ProgramError, SchedClassifier, SkLookup, SockOps, SocketFilter,
+};
 use aya::{Ebpf, EbpfError, EbpfLoader, Pod};
 
 use super::attach::{AttachError, AttachMethod, PinnedLink};
@@ -16,6 +18,7 @@ use super::growth::{GROWING, MOST_MASQUERADED};
 use super::maps::{Maps, PINNED, open};
 use super::pins::{self, PinError, Pins};
 use super::program_cache::ProgramCache;
+use super::sinks::SinkPrograms;
 use super::sys;
 use super::table::TableError;
 use crate::kernel::requirements;
@@ -25,7 +28,7 @@ use crate::kernel_state::{Program, SocketHook};
 pub(super) static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("NETD_EBPF_OBJECT"));
 
 /// The LRU maps, with their minimum capacity as in the object.
-const LRU_MAPS: [(&str, u32); 7] = [
+const LRU_MAPS: [(&str, u32); 9] = [
     ("AFFINITIES", 65_536),
     ("EMBRYOS", 16_384),
     ("FRAGMENTS", 4096),
@@ -33,6 +36,8 @@ const LRU_MAPS: [(&str, u32); 7] = [
     ("DENIALS", 8192),
     ("REPLIES", 16_384),
     ("RATES", 16_384),
+    ("INQUIRIES", 4096),
+    ("REFUSALS", 1024),
 ];
 
 /// Entries of an LRU map for each CPU. A CPU reserves 128 free entries at a time
@@ -87,6 +92,7 @@ pub(crate) struct Programs {
     attach: AttachMethod,
     programs: BTreeMap<Program, OwnedFd>,
     sockets: BTreeMap<SocketHook, OwnedFd>,
+    pub(super) sinks: SinkPrograms,
     /// Every pinned map, kept open to recreate deleted pins.
     maps: Vec<(&'static str, OwnedFd)>,
     native: Result<(), String>,
@@ -151,6 +157,11 @@ pub(crate) fn load(
     for hook in SocketHook::ALL {
         sockets.insert(hook, load_socket_program(&mut ebpf, &verified, hook)?);
     }
+    let sinks = SinkPrograms {
+        select: load_as(&mut ebpf, &verified, "select_sink", SkLookup::load)?,
+        tcp: load_as(&mut ebpf, &verified, "tcp_sink", SocketFilter::load)?,
+        udp: load_as(&mut ebpf, &verified, "udp_sink", SocketFilter::load)?,
+    };
     verified.remove_others(&pins)?;
     let held = PINNED.iter().map(|name| Ok((*name, open(&pins, name)?)));
     let programs = Programs {
@@ -159,6 +170,7 @@ pub(crate) fn load(
         attach,
         programs,
         sockets,
+        sinks,
         native: encapsulation::check(&mut ebpf),
     };
     Ok((programs, maps, samples))
@@ -288,14 +300,7 @@ fn load_program(
     verified: &ProgramCache,
     name: &'static str,
 ) -> Result<OwnedFd, LoadError> {
-    let error = |error| refused(name, &error);
-    verified.program(name, || {
-        let program = ebpf.program_mut(name).ok_or(LoadError::Missing(name))?;
-        let program: &mut SchedClassifier = program.try_into().map_err(error)?;
-        retry_interrupted(|| program.load()).map_err(error)?;
-        let fd = program.fd().map_err(error)?.as_fd().try_clone_to_owned();
-        fd.map_err(|source| LoadError::Descriptor { name, source })
-    })
+    load_as(ebpf, verified, name, SchedClassifier::load)
 }
 
 fn load_socket_program(
@@ -304,22 +309,31 @@ fn load_socket_program(
     hook: SocketHook,
 ) -> Result<OwnedFd, LoadError> {
     let name = hook.name();
+    if hook == SocketHook::Release {
+        load_as(ebpf, verified, name, CgroupSock::load)
+    } else if hook == SocketHook::Traffic {
+        load_as(ebpf, verified, name, SockOps::load)
+    } else {
+        load_as(ebpf, verified, name, CgroupSockAddr::load)
+    }
+}
+
+/// Takes a program from the cache, or has the kernel verify it by the `load` of its type.
+fn load_as<P>(
+    ebpf: &mut Ebpf,
+    verified: &ProgramCache,
+    name: &'static str,
+    load: fn(&mut P) -> Result<(), ProgramError>,
+) -> Result<OwnedFd, LoadError>
+where
+    for<'a> &'a mut P: TryFrom<&'a mut aya::programs::Program, Error = ProgramError>,
+{
     let error = |error| refused(name, &error);
     verified.program(name, || {
         let program = ebpf.program_mut(name).ok_or(LoadError::Missing(name))?;
-        let fd = if hook == SocketHook::Release {
-            let program: &mut CgroupSock = program.try_into().map_err(error)?;
-            retry_interrupted(|| program.load()).map_err(error)?;
-            program.fd().map_err(error)?.as_fd().try_clone_to_owned()
-        } else if hook == SocketHook::Traffic {
-            let program: &mut SockOps = program.try_into().map_err(error)?;
-            retry_interrupted(|| program.load()).map_err(error)?;
-            program.fd().map_err(error)?.as_fd().try_clone_to_owned()
-        } else {
-            let program: &mut CgroupSockAddr = program.try_into().map_err(error)?;
-            retry_interrupted(|| program.load()).map_err(error)?;
-            program.fd().map_err(error)?.as_fd().try_clone_to_owned()
-        };
+        let typed = <&mut P>::try_from(&mut *program).map_err(error)?;
+        retry_interrupted(|| load(typed)).map_err(error)?;
+        let fd = program.fd().map_err(error)?.as_fd().try_clone_to_owned();
         fd.map_err(|source| LoadError::Descriptor { name, source })
     })
 }

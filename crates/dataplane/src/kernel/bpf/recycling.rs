@@ -197,7 +197,7 @@ fn clear(map: MapData) -> io::Result<()> {
             Ok(())
         }
         // Its entries end with their sockets.
-        MapType::SkStorage => Ok(()),
+        MapType::SkStorage | MapType::SockMap => Ok(()),
         other => Err(io::Error::other(format!("cannot empty a {other:?}"))),
     }
 }

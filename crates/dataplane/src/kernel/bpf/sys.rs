@@ -10,8 +10,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use attributes::{
-    BatchAttributes, ElementAttributes, InfoAttributes, LinkCreateAttributes, LinkUpdateAttributes,
-    ObjectAttributes, TestRunAttributes,
+    BatchAttributes, ElementAttributes, IdAttributes, InfoAttributes, LinkCreateAttributes,
+    LinkUpdateAttributes, ObjectAttributes, TestRunAttributes,
 };
 pub(super) use attributes::{LinkInfo, MapInfo};
 
@@ -25,6 +25,8 @@ enum Command {
     ObjectPin = 6,
     ObjectGet = 7,
     TestRun = 10,
+    NextProgram = 11,
+    ProgramById = 13,
     ObjectInfo = 15,
     LookupBatch = 24,
     UpdateBatch = 26,
@@ -279,6 +281,45 @@ pub(super) fn link_info(link: BorrowedFd<'_>) -> io::Result<LinkInfo> {
     Ok(info)
 }
 
+/// The number of the machine's first program after the number `id`.
+pub(super) fn next_program(id: u32) -> io::Result<u32> {
+    let mut attributes = IdAttributes { id, next: 0 };
+    // SAFETY: there is no address among the attributes.
+    unsafe { call(Command::NextProgram, &mut attributes) }?;
+    Ok(attributes.next)
+}
+
+pub(super) fn program_by_id(id: u32) -> io::Result<OwnedFd> {
+    // SAFETY: there is no address among the attributes.
+    unsafe { call(Command::ProgramById, &mut IdAttributes { id, next: 0 }) }.map(own)
+}
+
+/// The first field of `struct bpf_prog_info`.
+pub(super) fn program_type(program: BorrowedFd<'_>) -> io::Result<u32> {
+    let mut kind = 0_u32;
+    let mut attributes = InfoAttributes {
+        fd: number(program),
+        length: 4,
+        info: std::ptr::from_mut(&mut kind).addr_u64(),
+    };
+    // SAFETY: as in `map_info`.
+    unsafe { call(Command::ObjectInfo, &mut attributes) }?;
+    Ok(kind)
+}
+
+/// Makes `program` the filter of a socket.
+pub(super) fn attach_filter(socket: BorrowedFd<'_>, program: BorrowedFd<'_>) -> io::Result<()> {
+    let (socket, program) = (socket.as_raw_fd(), program.as_raw_fd());
+    let value = std::ptr::from_ref(&program).cast();
+    // SAFETY: `value` points to four bytes that outlive the call.
+    let result =
+        unsafe { libc::setsockopt(socket, libc::SOL_SOCKET, libc::SO_ATTACH_BPF, value, 4) };
+    if result < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    Ok(())
+}
+
 /// Attaches `program` after the programs attached already.
 pub(super) fn link_create(
     program: BorrowedFd<'_>,
@@ -295,16 +336,16 @@ pub(super) fn link_create(
     unsafe { call(Command::LinkCreate, &mut attributes) }.map(own)
 }
 
-/// Attaches `program` to the cgroup, after the programs attached already.
-pub(super) fn link_create_at_cgroup(
+/// Attaches `program` to a cgroup or a network namespace, after the programs attached already.
+pub(super) fn link_create_at(
     program: BorrowedFd<'_>,
-    cgroup: BorrowedFd<'_>,
+    target: BorrowedFd<'_>,
     attach_type: u32,
 ) -> io::Result<OwnedFd> {
     let mut attributes = LinkCreateAttributes {
         program_fd: number(program),
-        // The cgroup's descriptor shares a field with the interface index.
-        target_ifindex: number(cgroup),
+        // The target's descriptor shares a field with the interface index.
+        target_ifindex: number(target),
         attach_type,
         ..LinkCreateAttributes::default()
     };

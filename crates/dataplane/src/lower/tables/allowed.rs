@@ -48,7 +48,7 @@ pub(crate) fn key(port: PublishedKey, prefix: &IpNetwork) -> AllowedKey {
     }
 }
 
-/// Flags for the client lists, the rate and the handover that the programs must check.
+/// Flags for the client lists, the rate, the handover and the firewall that the programs must check.
 pub(super) fn flags(desired: &Desired, published: &Published, service: &Service) -> u32 {
     let mut flags = service.rate.map_or(0, Rate::flags);
     flags |= match service.handover {
@@ -56,6 +56,9 @@ pub(super) fn flags(desired: &Desired, published: &Published, service: &Service)
         Some(Handover::Active) => service_flag::SHARED,
         Some(Handover::Standby) => service_flag::SHARED | service_flag::STANDBY,
     };
+    if service.obeys_firewall {
+        flags |= service_flag::FIREWALLED;
+    }
     if !desired.blocked.is_empty() {
         flags |= service_flag::BLOCKS;
     }

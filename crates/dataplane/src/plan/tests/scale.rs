@@ -53,6 +53,7 @@ fn cluster(services: u32, replicas: u32, ports: u32, targets: u32) -> Desired {
             is_forwarded: false,
             rate: None,
             handover: None,
+            obeys_firewall: false,
             from: Vec::new(),
             backends,
         };

@@ -5,6 +5,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
 use api::{ContainerPort, Protocol};
+use model::firewall::Firewall;
 use model::{BadPort, Port, PortMapping};
 use topology::LocalPort;
 
@@ -73,6 +74,7 @@ fn first_free(
 pub(super) fn local(ports: &[ContainerPort]) -> Result<Vec<LocalPort>, BadPort> {
     let port = |it: &ContainerPort| {
         Ok(LocalPort {
+            firewall: Firewall::Obey,
             mapping: PortMapping {
                 port: Port::try_from(i64::from(it.port.unwrap_or_default()))?,
                 target: Port::try_from(i64::from(it.target))?,

@@ -25,7 +25,11 @@ fn port(number: Option<u16>) -> ContainerPort {
 
 #[test]
 fn containers_have_addresses_and_ports_of_their_own() {
-    let network = Network::new("n1".to_owned(), Networks::default());
+    let network = Network::new(
+        "n1".to_owned(),
+        Networks::default(),
+        StoredBypasses::default(),
+    );
     let (one, two) = (who(1 << 100, "web"), who(2 << 100, "db"));
     let (first, ports) = network.place(one, &with(port(None))).unwrap();
     assert_eq!((first.block, first.number), (BLOCKS[0], FIRST));
@@ -64,7 +68,7 @@ fn with(port: ContainerPort) -> ContainerSpec {
 async fn a_container_keeps_its_address_when_it_joins_another_network() {
     let directory = tempfile::tempdir().unwrap();
     let networks = Networks::load(directory.path().join("n.json"));
-    let network = Network::new("n1".to_owned(), networks);
+    let network = Network::new("n1".to_owned(), networks, StoredBypasses::default());
     let wanted = |name: &str, address: &str| {
         let used = NetworkUse {
             network: name.to_owned(),
@@ -103,7 +107,11 @@ async fn a_container_keeps_its_address_when_it_joins_another_network() {
 
 #[test]
 fn a_port_of_the_host_is_refused() {
-    let network = Network::new("n1".to_owned(), Networks::default());
+    let network = Network::new(
+        "n1".to_owned(),
+        Networks::default(),
+        StoredBypasses::default(),
+    );
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let taken = listener.local_addr().unwrap();
     let refused = network.place(who(1, "web"), &with(port(Some(taken.port()))));

@@ -43,6 +43,7 @@ fn published() -> Published {
             from: "192.0.2.0/24".parse().unwrap(),
             rate: None,
             is_within_labels: false,
+            firewall: None,
             addresses: [].into(),
         },
         port: 8080.try_into().unwrap(),

@@ -212,6 +212,7 @@ impl Sites {
             from: Sources::default(),
             rate: None,
             is_within_labels: false,
+            firewall: None,
             addresses: [].into(),
         }];
         self.ask(|draft| command::create_service(draft, spec))
@@ -270,6 +271,7 @@ impl Sites {
                 returns: Returns::Via,
                 from: from.clone(),
                 is_within_labels: false,
+                firewall: None,
                 addresses: [].into(),
             });
         }

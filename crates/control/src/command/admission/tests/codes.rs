@@ -204,6 +204,15 @@ const NOTES: &[Row] = &[
         world.remove(id);
         after(world, &[], [directory(), with_directory("pg", "/srv/db")])
     }),
+    (Code::HostFirewall, |world| {
+        world.decide(|draft| {
+            draft.change(Id::new(1), |node: &mut crate::Node| {
+                node.description.set_firewall(Some("ufw".to_owned()))
+            });
+        });
+        let with = |number| publishing(plain("web"), number, "");
+        after(world, &[with(80)], [with(81), with(80)])
+    }),
     (Code::KeptRestriction, |world| {
         let with = |from| publishing(plain("web"), 80, from);
         after(world, &[with(OFFICE)], [with(""), with(OFFICE)])

@@ -25,6 +25,13 @@ pub(super) struct BatchAttributes {
     pub(super) flags: u64,
 }
 
+/// The part of `union bpf_attr` that the commands about numbers of objects read.
+#[repr(C)]
+pub(super) struct IdAttributes {
+    pub(super) id: u32,
+    pub(super) next: u32,
+}
+
 /// The part of `union bpf_attr` that a test run reads.
 #[repr(C)]
 #[derive(Default)]

@@ -26,6 +26,7 @@ fn port(number: i64, protocol: Protocol) -> PublishSpec {
         returns: Returns::Via,
         from: Sources::default(),
         is_within_labels: false,
+        firewall: None,
         addresses: [].into(),
     }
 }

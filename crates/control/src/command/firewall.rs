@@ -1,0 +1,127 @@
+//! Commands that let published ports bypass the firewalls of the hosts, or obey them.
+
+use std::collections::BTreeSet;
+
+use model::firewall::{Bypass, Firewall};
+use model::spec::ServiceSpec;
+
+use super::{BadEdge, CommandError};
+use crate::draft::Draft;
+use crate::object::{Node, Service};
+use crate::restrictions::firewall::{self, bypasses};
+use crate::restrictions::ports::{Number, key, number};
+use crate::state::State;
+
+/// Gives a bypass to the services that publish these numbers now, or ends all bypasses of the numbers.
+///
+/// # Errors
+/// For a bypass of a number that no service publishes, and for the end of one before the cluster has format 10.
+pub fn set_firewall(
+    draft: &mut Draft,
+    numbers: &[Number],
+    wanted: Firewall,
+) -> Result<(), CommandError> {
+    if wanted == Firewall::Obey {
+        return obey(draft, |bypass| numbers.contains(&bypass.number()));
+    }
+    let all = draft
+        .all::<Service>()
+        .flat_map(|service| firewall::of_service(draft, service));
+    let new = Vec::from_iter(all.filter(|bypass| numbers.contains(&bypass.number())));
+    let is_unused = |number: &&Number| new.iter().all(|bypass| bypass.number() != **number);
+    if let Some((port, protocol)) = numbers.iter().find(is_unused) {
+        return Err(BadEdge::NotPublished(*port, *protocol).into());
+    }
+    firewall::change(draft, |listed| listed.extend(new));
+    Ok(())
+}
+
+/// Takes the `firewall` options out of a request's spec, since they belong in the record.
+///
+/// # Errors
+/// For the bypass of a port whose number is not stated.
+pub(super) fn take_stated(spec: &mut ServiceSpec) -> Result<Vec<(Bypass, Firewall)>, CommandError> {
+    let mut stated = Vec::new();
+    for port in &mut spec.endpoint.ports {
+        match (port.firewall.take(), number(port)) {
+            (Some(wanted), Some(number)) => {
+                stated.push((Bypass::new(spec.name.as_str(), number), wanted));
+            }
+            (Some(_), None) => return Err(BadEdge::FirewallWithoutNumber(port.target).into()),
+            (None, _) => {}
+        }
+    }
+    Ok(stated)
+}
+
+/// Records the options that [`take_stated`] has returned.
+pub(super) fn apply_stated(
+    draft: &mut Draft,
+    stated: &[(Bypass, Firewall)],
+) -> Result<(), CommandError> {
+    for (named, wanted) in stated {
+        match wanted {
+            Firewall::Obey => obey(draft, |bypass| bypass == named)?,
+            Firewall::Bypass => firewall::change(draft, |listed| listed.extend([named.clone()])),
+        }
+    }
+    Ok(())
+}
+
+/// Gives all ports of a service from a swarm a bypass: under dockerd they have needed no rule.
+pub(super) fn keep_open(draft: &mut Draft, service: model::Id) {
+    let ports = draft
+        .get::<Service>(service)
+        .map(|service| firewall::of_service(draft, service));
+    firewall::change(draft, |listed| listed.extend(ports.into_iter().flatten()));
+}
+
+/// Names the firewalls that decide about the new ports of a service: a test on the node itself would not meet them.
+pub(super) fn reminder(
+    state: &State,
+    present: Option<&ServiceSpec>,
+    spec: &ServiceSpec,
+) -> Option<String> {
+    const SHOWN: usize = 5;
+    let listed = bypasses(state).filter(|_| spec.handover().is_none())?;
+    let known = BTreeSet::from_iter(
+        present
+            .iter()
+            .flat_map(|present| &present.endpoint.ports)
+            .map(key),
+    );
+    let is_bypassed = |number| listed.contains(&Bypass::new(spec.name.as_str(), number));
+    let new = spec.endpoint.ports.iter().filter(|port| {
+        !known.contains(&key(port))
+            && !port.from.is_loopback()
+            && !number(port).is_some_and(is_bypassed)
+    });
+    let ports = Vec::from_iter(new.take(SHOWN).map(|port| match port.published {
+        Some(number) => format!("{number}/{}", port.protocol),
+        None => format!("the port to {}", port.target),
+    }));
+    if ports.is_empty() {
+        return None;
+    }
+    let nodes = state.all::<Node>().map(|node| &node.description);
+    let nodes = nodes.filter_map(|node| Some(format!("{} ({})", node.hostname, node.firewall()?)));
+    let nodes = BTreeSet::from_iter(nodes);
+    let more = nodes
+        .len()
+        .checked_sub(SHOWN + 1)
+        .map(|more| format!("{} more nodes", more + 1));
+    let named = Vec::from_iter(nodes.into_iter().take(SHOWN).chain(more));
+    (!named.is_empty()).then(|| {
+        format!(
+            "clients reach {} only if the firewall of the dialled node allows that: check {}",
+            ports.join(", "),
+            named.join(", ")
+        )
+    })
+}
+
+fn obey(draft: &mut Draft, is_ended: impl Fn(&Bypass) -> bool) -> Result<(), CommandError> {
+    bypasses(draft).ok_or(BadEdge::FirewallDuringUpgrade)?;
+    firewall::change(draft, |listed| listed.retain(|bypass| !is_ended(bypass)));
+    Ok(())
+}
