@@ -9,7 +9,6 @@ use control::{Assignment, Description, TaskState};
 use integration::lab::Lab;
 use integration::netns;
 use model::HostNetworks;
-use model::spec::Availability;
 use rpc::{FromManager, FromNode, GossipKeys, Tls};
 use simulation::Agent;
 use tokio::runtime::{Builder, Handle};
@@ -94,7 +93,7 @@ async fn join(
     token: String,
     received: watch::Sender<Received>,
 ) -> Result<()> {
-    let credentials = rpc::join(&manager, &token.parse()?, Availability::Active).await?;
+    let (credentials, _) = rpc::join(&manager, &token.parse()?, rpc::Candidate::default()).await?;
     let tls = Tls::new(&credentials)?;
 
     let description = Description {

@@ -59,8 +59,8 @@ pub use container::{Container, Device, ExtraHost, RegistryLogin, Ulimit};
 pub use data::{Contents, Data, DataSpec, NetworkReference, References};
 pub use log::{LogEvent, LogLine, LogQuery};
 pub use membership::{
-    Authority, Backup, Cluster, ClusterSpec, Founding, JoinTokens, Joining, Membership, NodePlace,
-    OldNode, Restoring, Rotation, Succession, UnlockKey,
+    Authority, Backup, Cluster, ClusterSpec, Entered, Founding, JoinTokens, Joining, Membership,
+    NodePlace, OldNode, Restoring, Rotation, Succession, UnlockKey,
 };
 pub use mount::{BindRecursive, Mount, MountError, MountKind};
 pub use network::{Attaching, NetworkChange, NetworkSpec, SubnetSpec};

@@ -33,10 +33,10 @@ pub use std::time::Duration;
 pub use serde_json::Value;
 
 pub use crate::cluster::{
-    Attaching, Authority, Backup, Change, ClusterSpec, Data, DataSpec, Founding, JoinTokens,
-    Joining, LogEvent, LogQuery, Membership, NetworkChange, NetworkSpec, Node, NodeSpec, Reference,
-    References, Resources, Restoring, Role, Scale, Service, ServiceSpec, Succession, Task,
-    UnlockKey,
+    Attaching, Authority, Backup, Change, ClusterSpec, Data, DataSpec, Entered, Founding,
+    JoinTokens, Joining, LogEvent, LogQuery, Membership, NetworkChange, NetworkSpec, Node,
+    NodeSpec, Reference, References, Resources, Restoring, Role, Scale, Service, ServiceSpec,
+    Succession, Task, UnlockKey,
 };
 pub use crate::{
     Accepted, AddressSpec, AddressUpdate, Block, BlockSpec, BuildEvent, BuildSpec, Denial, Denials,
@@ -137,9 +137,9 @@ macro_rules! operations {
         /// The node's place in its cluster. Everything below `/cluster` is refused with 503 on a node with a topology file.
         fn membership() -> json Membership = GET "/cluster" Usual;
         /// Creates a cluster of this node; returns the node.
-        fn found(json founding: &'a Founding) -> json Reference = POST "/cluster/init" Slow;
+        fn found(json founding: &'a Founding) -> json Entered = POST "/cluster/init" Slow;
         /// Joins a cluster, and waits for the first assignment.
-        fn join(json joining: &'a Joining) -> json Reference = POST "/cluster/join" Slow;
+        fn join(json joining: &'a Joining) -> json Entered = POST "/cluster/join" Slow;
         /// Creates a cluster of this node from a backup.
         fn restore(large_json restoring: &'a Restoring) -> json Accepted = POST "/cluster/restore" Slow;
         /// Unlocks a manager; 401 for a wrong key, 409 if it is not locked.

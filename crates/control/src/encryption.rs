@@ -3,6 +3,8 @@
 //! Every node makes its own key and describes itself with the public part. The leader sends these to all nodes, together
 //! with the networks to encrypt, before it sends them tasks.
 
+pub(crate) mod automatic;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -57,7 +59,13 @@ impl State {
     /// Whether packets of a network are encrypted between nodes.
     #[must_use]
     pub fn encrypts(&self, network: &Network) -> bool {
-        network.spec.is_encrypted() || self.cluster().is_some_and(|it| it.spec.encrypted)
+        network.spec.is_encrypted() || self.encrypts_all()
+    }
+
+    /// Whether the cluster encrypts every network, whatever its options are.
+    #[must_use]
+    pub fn encrypts_all(&self) -> bool {
+        self.cluster().is_some_and(|cluster| cluster.spec.encrypted)
     }
 
     /// Whether nodes need the keys of each other.
@@ -96,7 +104,7 @@ impl State {
             return Encryption::default();
         }
         let end = |node: &std::sync::Arc<Node>| {
-            let address = node.status.address;
+            let address = node.advertised();
             let tunnel = node.description.tunnel()?;
             (!address.is_unspecified()).then_some(EncryptingNode { address, tunnel })
         };

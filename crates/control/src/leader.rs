@@ -162,6 +162,7 @@ impl Leader {
         }
         self.nodes.decide(&mut draft);
         upgrade::decide(&mut draft);
+        crate::encryption::automatic::decide(&mut draft);
         ca_rotation::decide(&mut draft);
         self.reports.decide(&mut draft);
         backups::decide(&mut draft, &mut self.backups);

@@ -67,6 +67,7 @@ pub use api_socket::{API_LABEL, has_api_socket};
 pub use assignment::{Assignment, Difference};
 pub use constraint::meets;
 pub use draft::Draft;
+pub use encryption::automatic::{JoinObstacle, JoiningEnd, prepare_join};
 pub use encryption::{EncryptingNode, Encryption};
 pub use format9::left_ties_of_format_9;
 pub use keys::{GossipKey, GossipKeyRing};

@@ -52,8 +52,8 @@ pub(super) struct Observed {
 }
 
 impl NodeContext {
-    /// The node as it was observed last.
-    pub(super) fn describe(&self) -> Description {
+    /// The node as it was observed last, with the address that it advertises.
+    pub(super) fn describe(&self, address: IpAddr) -> Description {
         let host = rustix::system::sysinfo();
         let cpus = available_parallelism().map_or(1, |count| count.get() as u64);
         let description = Description {
@@ -75,7 +75,9 @@ impl NodeContext {
             "" if self.is_resumed && !observed.is_loaded => "the data plane is loading",
             problem => problem,
         };
-        let mut description = description.reporting(&observed.host, problem);
+        let mut description = description
+            .reporting(&observed.host, problem)
+            .advertising(address);
         description.set_generic_resources(&self.managed.generic_resources);
         description.set_rejections(&observed.rejections);
         description.set_runtime(&observed.runtime.0);

@@ -9,6 +9,7 @@
 
 mod keeper;
 mod key;
+mod port;
 mod process;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,9 +21,12 @@ use tokio::time::Instant;
 pub use keeper::TunnelStatus;
 pub(super) use keeper::{Tunnel, keep, tunnel_end};
 pub(super) use key::TunnelKey;
+pub(super) use port::{TunnelPort, send_probe};
 
 /// Time until all nodes have taken a step. Sessions deliver it within milliseconds, and new tunnels need a second.
 const STEP: Duration = Duration::from_secs(4);
+/// Time from the start of a switch until no node sends plain packets.
+pub(super) const UNTIL_SENT: Duration = STEP.saturating_add(Duration::from_secs(1));
 
 /// The encrypted networks, and those that are being switched.
 #[derive(Debug, Default)]

@@ -56,6 +56,28 @@ pub enum MembershipError {
         protocol: model::Protocol,
         purpose: &'static str,
     },
+    /// The cluster has to encrypt, and the host lacks something for the tunnel.
+    #[error("the cluster would encrypt all networks, as by default with public addresses, but {0}")]
+    CannotEncrypt(&'static str),
+    /// The cluster has to encrypt, and another program has the port of the tunnel.
+    #[error(
+        "port {0}/udp is in use by a program or container, and the cluster needs it to encrypt all networks, as by \
+         default with public addresses: set another `tunnel_port` in /etc/netd/netd.toml, and restart netd"
+    )]
+    TunnelPortTaken(model::Port),
+    /// The cluster has to encrypt, and no probe of the manager has reached the port of the tunnel.
+    #[error(
+        "the manager {manager} does not reach this node at {end} by UDP, and the cluster needs that port to encrypt all \
+         networks, as by default with public addresses: allow {}/udp between all nodes, and repeat the command",
+        end.port()
+    )]
+    TunnelPortClosed {
+        manager: String,
+        end: std::net::SocketAddr,
+    },
+    /// The cluster would have to begin encryption for this node, and cannot.
+    #[error(transparent)]
+    Encryption(#[from] control::JoinObstacle),
     /// The join token is invalid.
     #[error(transparent)]
     Token(#[from] BadToken),

@@ -12,13 +12,14 @@ use control::command::{
     add_node, create_cluster, forget_returned, register_manager, remove_address, remove_all_tokens,
     remove_other_managers, reset_other_nodes,
 };
-use control::{Cluster, Draft, Manager, Node, Reachability};
+use control::{Cluster, Description, Draft, Manager, Node, Reachability};
 use model::Id;
 use model::spec::{Availability, ClusterSpec, NodeSpec, Returned, Role};
 use raft::{Committed, NotDone};
 use rpc::{Credentials, Identity, Key, RootCa};
 
 use super::address::{Addresses, RequestedAddresses};
+use super::encryption::TunnelPort;
 use super::manager_runtime::{self, ManagerRuntime, random_member_id};
 use super::member::{Ending, Member};
 use super::state_dir::{LocalNode, NodeRecord, StateDir};
@@ -60,12 +61,25 @@ pub(super) async fn init(
         .map_err(|error| MembershipError::Refused(error.into()))?;
     let addresses = Addresses::choose(context, request.address, None).await?;
     ports::check(context, addresses.advertise.ip(), Some(spec.data_path_port)).await?;
+    check_tunnel(context, spec, addresses).await?;
     let created = create(context, dir, &request, addresses).await;
     if created.is_err() {
         // Files that cannot be removed now make the next attempt fail only if they cannot be removed then either.
         let _ = dir.remove();
     }
     created
+}
+
+/// Makes sure that the first node can encrypt, if its cluster has to.
+async fn check_tunnel(
+    context: &NodeContext,
+    spec: &ClusterSpec,
+    addresses: Addresses,
+) -> Result<(), MembershipError> {
+    if spec.encrypts_with(addresses.advertise.ip()) {
+        TunnelPort::open(context).await?;
+    }
+    Ok(())
 }
 
 async fn create(
@@ -85,7 +99,9 @@ async fn create(
         .await
         .map_err(host)?;
     context.observe_host().await;
-    let written = write_first_entries(context, &runtime, request, (identity, &ca)).await;
+    // The first networks avoid the host's addresses and routes, which are in the description.
+    let description = context.describe(addresses.advertise.ip());
+    let written = write_first_entries(description, &runtime, request, (identity, &ca)).await;
     let saved = written.and_then(|()| dir.save(&node).map_err(|error| host(error.into())));
     if let Err(error) = saved {
         runtime.close().await;
@@ -129,6 +145,9 @@ pub(super) async fn restore(
     let data_path = cluster.map(|it| it.spec.data_path_port);
     ports::check(context, addresses.advertise.ip(), data_path).await?;
     ports::check_manager(addresses.listen).await?;
+    if let Some(cluster) = cluster {
+        check_tunnel(context, &cluster.spec, addresses).await?;
+    }
     let host = |error: anyhow::Error| MembershipError::Host(error);
     dir.remove().map_err(|error| host(error.into()))?;
     let node = restore_log(dir, addresses, request).await;
@@ -233,7 +252,7 @@ async fn recover(dir: &StateDir, node: Id, lock: Option<UnlockKey>) -> Result<()
 }
 
 async fn write_first_entries(
-    context: &NodeContext,
+    description: Description,
     runtime: &ManagerRuntime,
     request: &InitRequest,
     (identity, ca): (Identity, &RootCa),
@@ -250,8 +269,6 @@ async fn write_first_entries(
         availability: request.availability,
         ..NodeSpec::default()
     };
-    // The first networks avoid the host's addresses and routes, which are in the description.
-    let description = context.describe();
     let creating = runtime.manager().command(|draft| {
         let first = Node {
             manager: Some(Manager {

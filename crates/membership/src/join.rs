@@ -2,17 +2,21 @@
 
 mod search;
 
+use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use control::ca::JoinToken;
-use model::chain;
+use control::{JoinObstacle, JoiningEnd};
+use formats::Format;
 use model::spec::{Availability, Role};
-use rpc::{Credentials, Denied};
+use model::{Id, chain};
+use rpc::{Candidate, Credentials, Denied};
 use swim::{BadDiscovery, Discovery, Seed};
 
 use super::address::{Addresses, PORT, RequestedAddresses};
+use super::encryption::TunnelPort;
 use super::manager_runtime::random_member_id;
 use super::member::Member;
 use super::state_dir::{LocalNode, NodeRecord, StateDir};
@@ -21,6 +25,8 @@ use search::Search;
 
 /// Timeout of a request to join, until the node has its first assignment.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
+/// Number of probes after which the port of the tunnel counts as closed.
+const PROBES: u32 = 3;
 
 /// Request to join a cluster.
 #[derive(Clone, Debug)]
@@ -53,17 +59,38 @@ impl FromStr for ManagerSource {
     }
 }
 
-/// A certificate, and the address of the manager that has issued it.
-type Issued = (Credentials, String);
+/// The result of a join.
+#[derive(Clone, Copy, Debug)]
+pub struct Joined {
+    pub node: Id,
+    /// The address that the node advertises.
+    pub address: IpAddr,
+    /// Whether the cluster encrypts all networks; `None` in format 9, in which managers do not tell.
+    pub encrypts_all: Option<bool>,
+}
+
+/// A certificate, with the circumstances of its issue.
+struct Issued {
+    credentials: Credentials,
+    /// Address of the manager that has issued it.
+    manager: String,
+    addresses: Addresses,
+    /// As in [`Joined`].
+    encrypts_all: Option<bool>,
+}
 
 pub(super) async fn join(
     context: &Arc<NodeContext>,
     dir: &StateDir,
     request: &JoinRequest,
-) -> Result<Member, MembershipError> {
+) -> Result<(Member, Joined), MembershipError> {
     let host = |error: anyhow::Error| MembershipError::Host(error);
-    let (credentials, manager) = ask_in_order(context, request).await?;
-    let addresses = Addresses::choose(context, request.address, Some(&manager)).await?;
+    let Issued {
+        credentials,
+        manager,
+        addresses,
+        encrypts_all,
+    } = ask_in_order(context, request).await?;
     context.observe_host().await;
     let given = request.managers.iter().filter(|it| it.discovery.is_none());
     let mut managers: Vec<_> = given.map(|it| with_port(&it.text)).collect();
@@ -75,7 +102,13 @@ pub(super) async fn join(
     let node = LocalNode::new(record, credentials).map_err(|error| host(error.into()))?;
     let saved = dir.remove().and_then(|()| dir.save(&node));
     saved.map_err(|error| host(error.into()))?;
-    Member::start(context, dir, node, None).map_err(host)
+    let member = Member::start(context, dir, node, None).map_err(host)?;
+    let joined = Joined {
+        node: member.node(),
+        address: addresses.advertise.ip(),
+        encrypts_all,
+    };
+    Ok((member, joined))
 }
 
 /// Requests a certificate by one source after the other.
@@ -131,14 +164,80 @@ async fn ask_listed(
 async fn ask(
     context: &NodeContext,
     request: &JoinRequest,
-    address: String,
+    manager: String,
 ) -> Result<Issued, MembershipError> {
-    // Managers list the node as soon as it has a certificate.
-    if let Ok(addresses) = Addresses::choose(context, request.address, Some(&address)).await {
-        ports::check(context, addresses.advertise.ip(), None).await?;
+    // Managers list the node as soon as it has a certificate, so all checks come first.
+    let addresses = choose_addresses(context, request, &manager).await?;
+    ports::check(context, addresses.advertise.ip(), None).await?;
+    let mut end = JoiningEnd {
+        address: addresses.advertise.ip(),
+        port: context.managed.tunnel_port.get(),
+        is_reached: false,
+    };
+    let mut answer = apply(request, &manager, end).await;
+    if is_untested(&answer) {
+        let port = TunnelPort::open(context).await?;
+        // The manager sends a probe with each such answer.
+        for _ in 0..PROBES {
+            answer = apply(request, &manager, end).await;
+            if is_untested(&answer) && port.is_probed().await {
+                end.is_reached = true;
+                answer = apply(request, &manager, end).await;
+            }
+            if !is_untested(&answer) {
+                break;
+            }
+        }
     }
-    match rpc::join(&address, &request.token, request.availability).await {
-        Ok(credentials) => Ok((credentials, address)),
+    if is_untested(&answer) {
+        let end = SocketAddr::new(end.address, end.port);
+        return Err(MembershipError::TunnelPortClosed { manager, end });
+    }
+    let (credentials, format) = answer?;
+    Ok(Issued {
+        credentials,
+        manager,
+        addresses,
+        encrypts_all: (format >= Format::new(10)).then_some(end.is_reached),
+    })
+}
+
+/// The node's addresses. The lack of one may be the fault of the manager's address, and then the next manager is asked.
+async fn choose_addresses(
+    context: &NodeContext,
+    request: &JoinRequest,
+    manager: &str,
+) -> Result<Addresses, MembershipError> {
+    let chosen = Addresses::choose(context, request.address, Some(manager)).await;
+    if chosen.is_err()
+        && let Err(source) = rpc::probe(manager, &request.token).await
+    {
+        let address = manager.to_owned();
+        return Err(MembershipError::Unreached { address, source });
+    }
+    chosen
+}
+
+const fn is_untested<T>(answer: &Result<T, MembershipError>) -> bool {
+    matches!(
+        answer,
+        Err(MembershipError::Encryption(JoinObstacle::Untested))
+    )
+}
+
+/// Sends one request for a certificate.
+async fn apply(
+    request: &JoinRequest,
+    manager: &str,
+    end: JoiningEnd,
+) -> Result<(Credentials, Format), MembershipError> {
+    let candidate = Candidate {
+        availability: request.availability,
+        end: Some(end),
+    };
+    match rpc::join(manager, &request.token, candidate).await {
+        Ok(issued) => Ok(issued),
+        Err(rpc::Error::Denied(Denied::Encryption(obstacle))) => Err(obstacle.into()),
         Err(rpc::Error::Denied(Denied::Token(refusal))) => Err(refusal.into()),
         Err(rpc::Error::Denied(Denied::Full(limit))) => Err(MembershipError::Refused(
             control::command::CommandError::Limit {
@@ -148,14 +247,17 @@ async fn ask(
                 wanted: limit.saturating_add(1),
             },
         )),
-        Err(source) => Err(MembershipError::Unreached { address, source }),
+        Err(source) => Err(MembershipError::Unreached {
+            address: manager.to_owned(),
+            source,
+        }),
     }
 }
 
 /// The address with port 2377, unless it has one.
 fn with_port(address: &str) -> String {
-    if let Ok(address) = address.parse::<std::net::IpAddr>() {
-        return std::net::SocketAddr::new(address, PORT).to_string();
+    if let Ok(address) = address.parse::<IpAddr>() {
+        return SocketAddr::new(address, PORT).to_string();
     }
     match address.rsplit_once(':') {
         Some((_, port)) if port.parse::<u16>().is_ok() => address.to_owned(),

@@ -1,6 +1,7 @@
 //! The node's side of a session: finds the leader and stays connected with it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +32,8 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct LeaderSession {
     pub(super) tls: Tls,
     pub(super) context: Arc<NodeContext>,
+    /// The address that the node advertises.
+    pub(super) address: IpAddr,
     /// The manager on this node, while there is one.
     pub(super) manager: watch::Receiver<Option<raft::Member>>,
     /// Statuses of the node's tasks.
@@ -240,7 +243,7 @@ impl LeaderSession {
         let mut heartbeat = rpc::heartbeats();
         let mut observed = self.context.observed.subscribe();
         observed.borrow_and_update();
-        let description = FromNode::Description(self.context.describe());
+        let description = FromNode::Description(self.context.describe(self.address));
         sender.send(&description).await?;
         let mut sent = None;
         let issuer = self.tls.issuer();
@@ -294,7 +297,7 @@ impl LeaderSession {
                 Ok(()) = self.manager.changed() => {}
                 Ok(()) = observed.changed() => {
                     observed.borrow_and_update();
-                    let description = FromNode::Description(self.context.describe());
+                    let description = FromNode::Description(self.context.describe(self.address));
                     sender.send(&description).await?;
                 }
                 () = changes.next() => {}

@@ -49,7 +49,7 @@ pub use control::GenericResources;
 pub use encryption::TunnelStatus;
 pub use error::MembershipError;
 pub use init::{InitRequest, RestoreRequest, external_signer, signer};
-pub use join::{JoinRequest, ManagerSource};
+pub use join::{JoinRequest, Joined, ManagerSource};
 pub use machine::Machine;
 pub use other_nodes::{NodeClient, OtherNodes};
 pub use settings::{Config, Managed};
@@ -161,13 +161,13 @@ struct NodeContext {
     is_resumed: bool,
 }
 
-type Answer = oneshot::Sender<Result<Id, MembershipError>>;
+type Answer<T = Id> = oneshot::Sender<Result<T, MembershipError>>;
 
 #[derive(Debug)]
 enum MembershipRequest {
     Init(Box<InitRequest>, Answer),
     Restore(Box<RestoreRequest>, Answer),
-    Join(JoinRequest, Answer),
+    Join(JoinRequest, Answer<Joined>),
     /// `true` forces a manager to leave.
     Leave(bool, Answer),
     CheckLeave(oneshot::Sender<Option<MembershipError>>),
@@ -315,19 +315,19 @@ impl Membership {
             .await
     }
 
-    /// Joins a cluster; returns the node's identifier there once the node has its first assignment.
+    /// Joins a cluster; returns once the node has its first assignment.
     ///
     /// # Errors
     /// When the node is in a cluster, or is refused: nothing has changed then. [`MembershipError::Pending`] when there is
     /// no assignment within 20 s: the node continues to join.
-    pub async fn join(&self, join: JoinRequest) -> Result<Id, MembershipError> {
+    pub async fn join(&self, join: JoinRequest) -> Result<Joined, MembershipError> {
         let request = |answer| MembershipRequest::Join(join, answer);
-        let node = self.request(request).await?;
+        let joined = self.request(request).await?;
         let mut status = self.status.clone();
         let is_done = |now: &Option<MembershipStatus>| now.as_ref().is_none_or(|it| it.is_active);
         let active = status.wait_for(is_done);
         match tokio::time::timeout(join::TIMEOUT, active).await {
-            Ok(_) => Ok(node),
+            Ok(_) => Ok(joined),
             Err(_) => Err(MembershipError::Pending),
         }
     }
@@ -394,10 +394,10 @@ impl Membership {
         rpc::query_logs(&leader, &tls, query).await
     }
 
-    async fn request(
+    async fn request<T>(
         &self,
-        request: impl FnOnce(Answer) -> MembershipRequest,
-    ) -> Result<Id, MembershipError> {
+        request: impl FnOnce(Answer<T>) -> MembershipRequest,
+    ) -> Result<T, MembershipError> {
         let (answer, answered) = oneshot::channel();
         let sent = self.requests.send(request(answer)).await;
         sent.map_err(|_| MembershipError::Ending)?;
@@ -426,7 +426,9 @@ async fn run(context: Arc<NodeContext>, mut requests: mpsc::Receiver<MembershipR
                     Ok(()) => join::join(&context, &dir, &join).await,
                     Err(refusal) => Err(refusal),
                 };
-                let _ = answer.send(state.enter(&context, joined));
+                let _ = answer.send(joined.and_then(|(member, joined)| {
+                    state.enter(&context, Ok(member)).map(|_| joined)
+                }));
             }
             MembershipRequest::Leave(forced, answer) => {
                 let _ = answer.send(state.leave(&context, &dir, forced).await);

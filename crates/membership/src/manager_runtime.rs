@@ -65,6 +65,7 @@ impl ManagerRuntime {
             copies: context.image_copies.clone(),
             tunnels: TunnelBroker::default(),
             others: context.others.clone(),
+            switch: tokio::sync::RwLock::default(),
             images: context.images.clone(),
         };
         tasks.spawn(services.notifier.clone().run(manager.clone()));

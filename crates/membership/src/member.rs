@@ -103,6 +103,7 @@ impl Member {
         let session = LeaderSession {
             tls: node.tls.clone(),
             context: context.clone(),
+            address: node.record.advertise.ip(),
             manager: manager.member(),
             reports,
             volumes,

@@ -14,8 +14,8 @@ use tokio::time::sleep;
 use super::{MembershipError, NodeContext};
 
 /// Sockets of a membership that has just ended may still be closing.
-const ATTEMPTS: u32 = 10;
-const PAUSE: Duration = Duration::from_millis(100);
+pub(super) const ATTEMPTS: u32 = 10;
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
 
 /// Opens a listener for other nodes. Its connections pass a path of 1,280 bytes on which ICMP is filtered.
 pub(crate) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {

@@ -1,19 +1,22 @@
 //! Services of a manager for other nodes.
 
-use control::ca::BadToken;
+use control::ca::{BadToken, JoinSecret};
 use control::command::add_node;
-use control::{Node, Origin, Service, State};
+use control::{JoinObstacle, Node, Origin, Service, State, prepare_join};
 use formats::Format;
 use model::Id;
 use model::spec::Role;
 use raft::{Log, Manager};
 use rpc::{
-    Applicant, BlobPart, BlobQuery, Chain, Denied, FromManager, FromNode, Identity, LogEvent,
-    LogQuery, MessageReceiver, MessageSender, Services, Session, Tls, Tunnel,
+    Applicant, BlobPart, BlobQuery, Candidate, Chain, Denied, FromManager, FromNode, Identity,
+    LogEvent, LogQuery, MessageReceiver, MessageSender, Services, Session, Tls, Tunnel,
 };
+use tokio::sync::RwLock;
+use tokio::time::sleep;
 
 use super::blobs::BlobBroker;
 use super::dispatcher;
+use super::encryption::{UNTIL_SENT, send_probe};
 use super::image_copies::Coordinator;
 use super::issuing::issue;
 use super::other_nodes::OtherNodes;
@@ -43,6 +46,54 @@ pub(super) struct ManagerServices {
     /// The images of this node.
     pub(super) images: Images,
     pub(super) others: OtherNodes,
+    /// Locked for writing while the nodes begin to encrypt for a joining node. Concurrent joins wait for that, too.
+    pub(super) switch: RwLock<()>,
+}
+
+impl ManagerServices {
+    /// Adds a joining node. If encryption begins with it, the node gets its certificate only when the others have
+    /// stopped sending plain packets: none may be sent to its public address.
+    async fn admit(
+        &self,
+        state: &State,
+        (secret, candidate): (JoinSecret, Candidate),
+        request: &[u8],
+    ) -> Result<Chain, Denied> {
+        let cluster = state.cluster().ok_or(Denied::Unavailable)?;
+        let role = cluster.trust.secrets.role(&secret).ok_or(BadToken)?;
+        let mut switch = None;
+        if let Some(end) = candidate.end {
+            let begins = state.check_join(end);
+            if begins == Err(JoinObstacle::Untested) {
+                send_probe(end).await;
+            }
+            if begins? {
+                switch = Some(self.switch.write().await);
+            }
+        }
+        let node = Id::new(random());
+        let certificate = issue(state, &self.tls, request, (node, role)).await?;
+        let adding = self.manager.command(|draft| {
+            let begins = check_room(draft).and_then(|()| match candidate.end {
+                Some(end) => Ok(prepare_join(draft, end)?),
+                None => Ok(false),
+            });
+            if begins.is_ok() {
+                add_node(draft, node, role)?;
+                draft.change::<Node>(node, |added| {
+                    added.spec.availability = candidate.availability
+                });
+            }
+            Ok(begins)
+        });
+        if adding.await.map_err(|_| Denied::Unavailable)?? {
+            sleep(UNTIL_SENT).await;
+        }
+        if switch.is_none() {
+            drop(self.switch.read().await);
+        }
+        Ok(certificate)
+    }
 }
 
 impl Services for ManagerServices {
@@ -87,21 +138,8 @@ impl Services for ManagerServices {
                 let node = state.get::<Node>(identity.node).ok_or(Denied::Removed)?;
                 issue(&state, &self.tls, &request, (node.id, node.role)).await
             }
-            Applicant::Joining(secret, availability) => {
-                let cluster = state.cluster().ok_or(Denied::Unavailable)?;
-                let role = cluster.trust.secrets.role(&secret).ok_or(BadToken)?;
-                let node = Id::new(random());
-                let certificate = issue(&state, &self.tls, &request, (node, role)).await?;
-                let adding = self.manager.command(|draft| {
-                    if let Err(full) = check_room(draft) {
-                        return Ok(Err(full));
-                    }
-                    add_node(draft, node, role)?;
-                    draft.change::<Node>(node, |it| it.spec.availability = availability);
-                    Ok(Ok(()))
-                });
-                adding.await.map_err(|_| Denied::Unavailable)??;
-                Ok(certificate)
+            Applicant::Joining(secret, candidate) => {
+                self.admit(&state, (secret, candidate), &request).await
             }
         }
     }

@@ -105,6 +105,19 @@ pub fn is_private_range(prefix: IpNetwork) -> bool {
     ranges().any(is_covered)
 }
 
+/// Whether packets to an address may cross the Internet. All addresses are public except those of RFC 1918, 100.64.0.0/10
+/// and 198.18.0.0/15, and unique local, link-local, loopback and unspecified ones.
+#[must_use]
+pub fn is_public(address: IpAddr) -> bool {
+    let address = address.to_canonical();
+    let is_local = match address {
+        IpAddr::V4(v4) => v4.is_link_local() || matches!(v4.octets(), [198, 18 | 19, ..]),
+        IpAddr::V6(v6) => v6.is_unicast_link_local(),
+    };
+    let is_private = ranges().any(|range| range.contains(address));
+    !(is_local || is_private || address.is_loopback() || address.is_unspecified())
+}
+
 fn ranges() -> impl Iterator<Item = IpNetwork> {
     let ranges = PRIVATE.into_iter();
     ranges.filter_map(|(address, length)| IpNetwork::new(address, length).ok())
@@ -164,6 +177,21 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn addresses_are_public_outside_the_private_and_local_ranges() {
+        let private = "10.0.0.0 10.255.255.255 172.16.0.0 172.31.255.255 192.168.0.0 192.168.255.255 100.64.0.0 \
+            100.127.255.255 198.18.0.0 198.19.255.255 169.254.0.1 127.0.0.1 0.0.0.0 fc00::1 fdff::1 fe80::1 febf::1 ::1 :: \
+            ::ffff:10.0.0.1";
+        let public = "9.255.255.255 11.0.0.0 172.15.255.255 172.32.0.0 192.167.255.255 192.169.0.0 100.63.255.255 \
+            100.128.0.0 198.17.255.255 198.20.0.0 169.255.0.1 192.0.2.1 203.0.113.1 2001:db8::1 fbff::1 fe00::1 \
+            ::ffff:203.0.113.1";
+        for (addresses, expected) in [(private, false), (public, true)] {
+            for address in addresses.split_whitespace() {
+                assert_eq!(is_public(address.parse().unwrap()), expected, "{address}");
+            }
+        }
+    }
 
     fn host(prefixes: &str) -> HostNetworks {
         HostNetworks::new(prefixes.split(' ').map(|it| it.parse().unwrap()))

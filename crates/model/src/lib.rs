@@ -33,7 +33,7 @@ pub use chain::chain;
 pub use exposure::{EndpointMode, PortMapping, PublishMode, Returns, UnknownEndpointMode};
 pub use failure::{Failure, Line};
 pub use family::{Family, PerFamily};
-pub use host::{CONTROL_SEGMENT, HostNetworks, is_private_range};
+pub use host::{CONTROL_SEGMENT, HostNetworks, is_private_range, is_public};
 pub use id::{BadId, Id};
 pub use name::{Alias, BadName, EndpointName, NetworkName, NodeName, ServiceName};
 pub use port::{BadPort, FIRST_EPHEMERAL, Port, Protocol, UnknownProtocol};

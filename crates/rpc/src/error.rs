@@ -2,6 +2,7 @@
 
 use std::io;
 
+use control::JoinObstacle;
 use control::ca::BadToken;
 use formats::Format;
 use rustls::{AlertDescription, CertificateError};
@@ -69,6 +70,9 @@ pub enum Denied {
     /// The cluster has the maximum number of nodes.
     #[error("a cluster can have at most {0} nodes")]
     Full(u64),
+    /// The cluster has to encrypt with the joining node, and cannot yet.
+    #[error(transparent)]
+    Encryption(#[from] JoinObstacle),
 }
 
 impl From<io::Error> for Error {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use control::JoiningEnd;
 use control::ca::{JoinSecret, JoinToken};
 use formats::Format;
 use model::spec::Availability;
@@ -23,25 +24,34 @@ const ISSUING: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applicant {
     /// A joining node, which claims to have the secret of a join token.
-    Joining(JoinSecret, Availability),
+    Joining(JoinSecret, Candidate),
     /// A node of the cluster. Its role may have changed.
     Node(Identity),
 }
 
-/// Joins a cluster with a manager's help. The manager gets the secret only after it has proved that its CA is that of
-/// the token.
+/// The statements of a joining node about itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Candidate {
+    pub availability: Availability,
+    /// Its end of the tunnel. Format 9 does not carry it.
+    pub end: Option<JoiningEnd>,
+}
+
+/// Joins a cluster with a manager's help; also returns the format of the request. The manager gets the secret only after
+/// it has proved that its CA is that of the token.
 ///
 /// # Errors
 /// When the token is invalid, or the manager is unreachable.
 pub async fn join(
     address: &str,
     token: &JoinToken,
-    availability: Availability,
-) -> Result<Credentials, Error> {
+    candidate: Candidate,
+) -> Result<(Credentials, Format), Error> {
     let (root, connection) = open_by_token(address, token).await?;
-    let key = Key::generate();
-    let chain = ask(connection, Some((token.secret.clone(), availability)), &key).await?;
-    Credentials::new(root, chain, key).map_err(|_| Error::Malformed)
+    let (key, format) = (Key::generate(), connection.1.format());
+    let chain = ask(connection, Some((token.secret.clone(), candidate)), &key).await?;
+    let credentials = Credentials::new(root, chain, key).map_err(|_| Error::Malformed)?;
+    Ok((credentials, format))
 }
 
 /// Checks that a manager of the token's cluster answers, without sending the secret.
@@ -84,14 +94,16 @@ pub async fn renew(address: &str, tls: &Tls, present: &Credentials) -> Result<Cr
 
 async fn ask(
     (mut reader, mut writer): (FrameReader, FrameWriter),
-    joining: Option<(JoinSecret, Availability)>,
+    joining: Option<(JoinSecret, Candidate)>,
     key: &Key,
 ) -> Result<Chain, Error> {
-    let (secret, availability) = joining.unzip();
+    let (secret, candidate) = joining.unzip();
+    let Candidate { availability, end } = candidate.unwrap_or_default();
     let application = Application {
         secret,
         request: key.request(),
-        availability: availability.unwrap_or_default(),
+        availability,
+        end,
     };
     writer.send(&application).await?;
     let answer = timeout(ISSUING, reader.next::<CertificateAnswer>());

@@ -52,7 +52,7 @@ pub use error::{Denied, Error};
 pub use external::{ExternalError, sign};
 pub use frames::refused_messages;
 pub use image_copies::{CopyState, ImageCopy};
-pub use join::{Applicant, join, probe, renew};
+pub use join::{Applicant, Candidate, join, probe, renew};
 pub use log_transport::LogTransport;
 pub use message::Message;
 pub use root_ca::{BadRequest, BadRootCa, RootCa};

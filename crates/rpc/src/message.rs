@@ -1,5 +1,6 @@
 //! Types of messages.
 
+use control::JoiningEnd;
 use control::ca::JoinSecret;
 use formats::{DecodeError, EncodeError, Format, Unknown};
 use model::spec::Availability;
@@ -82,6 +83,9 @@ pub(crate) struct Application {
     /// Of a joining node.
     #[serde(default)]
     pub(crate) availability: Availability,
+    /// Of a joining node.
+    #[serde(default)]
+    pub(crate) end: Option<JoiningEnd>,
 }
 
 /// The certificate with its chain.

@@ -21,7 +21,7 @@ use crate::connection::{TIMEOUT, agreed, peer};
 use crate::credentials::Chain;
 use crate::error::{Denied, Error};
 use crate::frames::{self, FrameReader, FrameWriter};
-use crate::join::Applicant;
+use crate::join::{Applicant, Candidate};
 use crate::message::Application;
 use crate::quota::Quotas;
 use crate::service::Service;
@@ -260,8 +260,9 @@ async fn issue_certificate(
         secret,
         request,
         availability,
+        end,
     } = application;
-    let joining = secret.map(|secret| Applicant::Joining(secret, availability));
+    let joining = secret.map(|secret| Applicant::Joining(secret, Candidate { availability, end }));
     let answer = match joining.or(node.map(Applicant::Node)) {
         Some(applicant) => services.certificate(applicant, request).await,
         None => Err(Denied::Role),

@@ -6,7 +6,7 @@ use control::ca::{Digest, JoinSecret};
 use control::{Assignment, Description, Draft, Meta, State, TaskState, TaskStatus, Time};
 use formats::Format;
 use model::Id;
-use model::spec::{Availability, Role};
+use model::spec::Role;
 use raft::{Member, Transport as _, Unreachable};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex, split};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -17,9 +17,9 @@ use crate::connection::open;
 use crate::service::Service;
 use crate::testing::{Cluster, DAY, MANAGER, WORKER, now};
 use crate::{
-    BadCredentials, BlobPart, BlobQuery, Credentials, Denied, Error, FromManager, FromNode,
-    LogEvent, LogLine, LogQuery, LogSource, LogTransport, Tls, deliver_logs, join, open_tunnel,
-    query_blob, query_logs, renew, session,
+    BadCredentials, BlobPart, BlobQuery, Candidate, Credentials, Denied, Error, FromManager,
+    FromNode, LogEvent, LogLine, LogQuery, LogSource, LogTransport, Tls, deliver_logs, join,
+    open_tunnel, query_blob, query_logs, renew, session,
 };
 
 /// Sends a request to a manager without a log, which returns the request.
@@ -43,7 +43,7 @@ async fn the_token_determines_the_role_of_a_joining_node() {
     let cluster = Cluster::new(1);
     let address = cluster.manager("127.77.1.1").await;
     for (secret, role) in [(WORKER, Role::Worker), (MANAGER, Role::Manager)] {
-        let credentials = join(&address, &cluster.token(secret), Availability::Active)
+        let (credentials, _) = join(&address, &cluster.token(secret), Candidate::default())
             .await
             .unwrap();
         let certificate = credentials.certificate();
@@ -61,12 +61,12 @@ async fn a_token_of_another_cluster_is_refused() {
     let cluster = Cluster::new(1);
     let address = cluster.manager("127.77.1.2").await;
     let mut token = cluster.token(JoinSecret::new(3));
-    let error = join(&address, &token, Availability::Active)
+    let error = join(&address, &token, Candidate::default())
         .await
         .unwrap_err();
     assert_eq!(error.to_string(), "invalid join token");
     token.digest = Digest([0; 32]);
-    let error = join(&address, &token, Availability::Active)
+    let error = join(&address, &token, Candidate::default())
         .await
         .unwrap_err();
     assert_eq!(error.to_string(), "remote CA does not match fingerprint");
@@ -254,7 +254,7 @@ async fn certificates_from_a_clock_that_was_ahead_are_accepted() {
     let (address, _) = cluster.answer("127.77.1.22:0", server, log).await;
     ask(&client, &address).await.unwrap();
     let token = cluster.token(WORKER);
-    join(&address, &token, Availability::Active).await.unwrap();
+    join(&address, &token, Candidate::default()).await.unwrap();
 }
 
 #[tokio::test]

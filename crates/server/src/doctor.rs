@@ -4,7 +4,7 @@ use topology::Node;
 
 use super::names::Names;
 use super::refusal::Refusal;
-use super::{encryption, status};
+use super::{encryption, public_addresses, status};
 use crate::Handle;
 use node::agent::{self, Unanswered};
 
@@ -58,6 +58,7 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
         .chain(carriers(&state))
         .chain(encryption::check(agent))
         .chain(bypasses)
+        .chain(public_addresses::check(agent))
         .chain(found.into_iter().map(|it| finding(&names, it)));
     let numbered = findings
         .zip(1..)

@@ -35,6 +35,7 @@ mod node_logs;
 mod operations;
 mod port;
 mod probe;
+mod public_addresses;
 mod readings;
 mod refusal;
 mod relay;

@@ -215,9 +215,12 @@ pub(crate) struct Common {
     /// Encrypt the managers' state on disk, and require the unlock key after a restart
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     autolock: Option<bool>,
-    /// Encrypt traffic between nodes on all networks, including ingress
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    encrypted: Option<bool>,
+    /// Encrypt traffic between nodes on all networks, including ingress [default for a new cluster: auto]
+    ///
+    /// With auto, encryption begins as soon as a node advertises a public address. Only false ends it, and also keeps it
+    /// from beginning. Nodes need port 51820/udp open between them.
+    #[arg(long, value_name = "WHEN", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    encrypted: Option<Encrypted>,
     /// Send packets of tasks without VXLAN between nodes on one Ethernet segment
     ///
     /// Each pair of nodes is probed, and uses VXLAN while probes fail. Any machine on the segment that can use a node's
@@ -238,6 +241,14 @@ pub(crate) struct Common {
     label: Vec<Pair>,
 }
 
+/// Values of `--encrypted`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Encrypted {
+    True,
+    False,
+    Auto,
+}
+
 impl Common {
     /// The settings that are given; the others are `None`.
     pub(crate) fn spec(self) -> ClusterSpec {
@@ -247,7 +258,12 @@ impl Common {
             certificate_validity: self.cert_expiry,
             heartbeat_ms: self.dispatcher_heartbeat,
             autolock: self.autolock,
-            encrypted: self.encrypted,
+            encrypted: match self.encrypted {
+                Some(Encrypted::True) => Some(true),
+                Some(Encrypted::False) => Some(false),
+                Some(Encrypted::Auto) | None => None,
+            },
+            auto_encryption: (self.encrypted == Some(Encrypted::Auto)).then_some(true),
             routed: self.routed,
             rebalance: self.rebalance,
             discovery: self.discovery,

@@ -34,6 +34,7 @@ impl Shown for Membership {
                     data_path_port: Some(4789),
                     autolock: Some(false),
                     encrypted: Some(false),
+                    auto_encryption: None,
                     routed: None,
                     rebalance: None,
                     heartbeat_ms: None,
@@ -42,6 +43,7 @@ impl Shown for Membership {
                 nodes: 5,
                 managers: 3,
                 format: 1,
+                auto_encryption: Some(true),
                 held_back_by: vec![OldNode {
                     id: "0123456789abcdefghijklmno".to_owned(),
                     hostname: "n5".to_owned(),
@@ -67,6 +69,15 @@ fn format(cluster: &Cluster) -> String {
         "{}, until these nodes are upgraded: {behind}",
         cluster.format
     )
+}
+
+fn encrypted(cluster: &Cluster) -> String {
+    let is_encrypted = cluster.spec.encrypted.unwrap_or_default();
+    let flag = cell::flag(is_encrypted);
+    if !is_encrypted && cluster.auto_encryption == Some(true) {
+        return format!("{flag}, until a node has a public address");
+    }
+    flag
 }
 
 /// The lines of `cluster inspect`.
@@ -120,10 +131,7 @@ pub(crate) fn describe(membership: &Membership) -> Vec<String> {
                 "Managers locked:\t{}",
                 cell::flag(spec.autolock.unwrap_or_default())
             ),
-            format!(
-                "Encrypted:\t{}",
-                cell::flag(spec.encrypted.unwrap_or_default())
-            ),
+            format!("Encrypted:\t{}", encrypted(cluster)),
             format!(
                 "Certificates:\tvalid for {}",
                 cell::span(Duration::from_secs(validity))

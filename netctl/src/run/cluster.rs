@@ -26,9 +26,11 @@ pub(super) async fn execute(
     let lines = match verb {
         ClusterVerb::Init(it) => create(client, &it.founding()).await?,
         ClusterVerb::Join(it) => {
-            client.join(&it.joining()).await?;
+            let entered = client.join(&it.joining()).await?;
+            print::warn(&entered.warnings);
             let role = client.membership().await?.role.as_str();
-            vec![format!("This node has joined the cluster as a {role}.")]
+            let joined = format!("This node has joined the cluster as a {role}.");
+            [vec![joined], entered.notes].concat()
         }
         ClusterVerb::Upgrade(it) => return super::machines::upgrade(client, &it, out).await,
         ClusterVerb::Leave { force } => leave(client, force).await?,
@@ -131,10 +133,13 @@ async fn back_up(client: &Client, file: &Path) -> Result<String, Failure> {
 async fn create(client: &Client, founding: &Founding) -> Result<Vec<String>, Failure> {
     let node = client.found(founding).await?;
     let (tokens, place) = (client.join_tokens().await?, client.membership().await?);
-    let mut lines = vec![
-        format!("Cluster created: this node ({}) is its manager.", node.id),
-        String::new(),
-    ];
+    print::warn(&node.warnings);
+    let mut lines = vec![format!(
+        "Cluster created: this node ({}) is its manager.",
+        node.id
+    )];
+    lines.extend(node.notes);
+    lines.push(String::new());
     lines.extend(how_to_join(Role::Worker, &tokens, &place));
     lines.push(String::new());
     lines.push("To add a manager, run `netctl cluster token manager`.".to_owned());
@@ -181,8 +186,13 @@ async fn leave(client: &Client, force: bool) -> Result<Vec<String>, Failure> {
 async fn update(client: &Client, spec: &ClusterSpec) -> Result<Reference, ClientError> {
     let update = async || {
         let cluster = client.membership().await?.cluster;
-        let version = cluster.map_or(0, |it| it.version);
-        let spec = spec.clone();
+        let (version, format) = cluster.map_or((0, 0), |cluster| (cluster.version, cluster.format));
+        let mut spec = spec.clone();
+        // `--encrypted=false` also keeps encryption from beginning. In format 9 it never does, and managers of 0.10.0
+        // refuse the field.
+        if spec.encrypted == Some(false) && format >= 10 {
+            spec.auto_encryption = Some(false);
+        }
         client.update_cluster(&Change { version, spec }).await
     };
     conflict::retry(update).await

@@ -9,7 +9,7 @@ installation_starts_netd() {
 }
 
 cluster_is_created() {
-    netctl cluster init --advertise-addr 192.0.2.1
+    netctl cluster init --advertise-addr 192.0.2.1 --encrypted=false
     netctl node ls | grep -i leader
 }
 

@@ -15,7 +15,7 @@ netd_starts_beside_it() {
     apt install --yes ./netd.deb
     sed -i '1i gossip_port = 7950' /etc/netd/netd.toml
     systemctl restart netd
-    netctl cluster init --advertise-addr 192.0.2.1 --listen-addr 0.0.0.0:2378 --data-path-port 4790
+    netctl cluster init --advertise-addr 192.0.2.1 --listen-addr 0.0.0.0:2378 --data-path-port 4790 --encrypted=false
     soon netctl migrate plan
     docker service ls | grep 1/1
     answers 8080

@@ -57,6 +57,9 @@ pub struct Cluster {
     /// Nodes that do not know the next format yet: it is used as soon as they are upgraded.
     #[serde(default)]
     pub held_back_by: Vec<OldNode>,
+    /// The present [`ClusterSpec::auto_encryption`]; left out for a cluster from before 0.11.0 until a request states it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_encryption: Option<bool>,
 }
 
 /// A node that runs an earlier release.
@@ -90,9 +93,14 @@ pub struct ClusterSpec {
     pub data_path_port: Option<u16>,
     /// Whether managers need a key after a restart; `false` by default.
     pub autolock: Option<bool>,
-    /// Whether all networks are encrypted between nodes; `false` by default.
+    /// Whether all networks are encrypted between nodes. `false` also turns automatic encryption off, if the cluster is
+    /// new or encrypted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<bool>,
+    /// Whether all networks are encrypted as soon as a node has a public address; `true` by default. Answers have it in
+    /// [`Cluster`], since clients of 0.10.0 refuse a spec with unknown fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub auto_encryption: Option<bool>,
     /// Whether nodes on one Ethernet segment send packets of tasks without encapsulation; `false` is left out of answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub routed: Option<bool>,
@@ -139,6 +147,21 @@ pub struct Joining {
     /// Where the node is.
     #[serde(flatten)]
     pub place: NodePlace,
+}
+
+/// The answer of a node that has created or joined a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Entered {
+    /// The node's identifier.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// Sentences about the cluster's encryption.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+    /// Risks of the node's place in this cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// All that managers keep. Whoever has it has all secrets of the cluster, and can let nodes in.

@@ -12,8 +12,9 @@ use super::{CommandError, check_version, create_network};
 use crate::allocator::Allocator;
 use crate::ca::{JoinSecret, Signer};
 use crate::draft::Draft;
+use crate::encryption::automatic;
 use crate::object::{Cluster, Kind, Network, Node};
-use crate::state::{FindError, Refusal};
+use crate::state::{FindError, Refusal, State};
 
 /// Creates the cluster with its first node, and the ingress network.
 ///
@@ -35,6 +36,7 @@ pub fn create_cluster(
     draft.put(cluster);
     draft.put(first);
     crate::restrictions::firewall::begin(draft);
+    automatic::decide(draft);
     let ingress = create_network(
         draft,
         NetworkSpec {
@@ -62,11 +64,12 @@ pub fn create_cluster(
 /// Changes the cluster's settings.
 ///
 /// # Errors
-/// When the settings are invalid, or one changes that nodes cannot change together.
+/// When the settings are invalid, one changes that nodes cannot change together, or a switch of encryption would cut
+/// off tasks.
 pub fn update_cluster(
     draft: &mut Draft,
     version: u64,
-    spec: ClusterSpec,
+    mut spec: ClusterSpec,
 ) -> Result<(), CommandError> {
     spec.check()?;
     let cluster = existing(draft)?;
@@ -75,8 +78,11 @@ pub fn update_cluster(
         return Err(CommandError::Fixed);
     }
     check_version(&*cluster, version)?;
-    if cluster.spec.encrypted && !spec.encrypted {
-        check_decryption(draft)?;
+    settle_encryption(draft, &mut spec)?;
+    match (cluster.spec.encrypted, spec.encrypted) {
+        (true, false) => check_decryption(draft)?,
+        (false, true) => check_tunnel_ports(draft)?,
+        (true, true) | (false, false) => {}
     }
     set_routed(draft, spec.routed)?;
     let key = draft.new_unlock_key();
@@ -86,6 +92,24 @@ pub fn update_cluster(
         cluster.spec = spec;
     });
     Ok(())
+}
+
+/// Applies automatic encryption to a new spec.
+fn settle_encryption(state: &State, spec: &mut ClusterSpec) -> Result<(), CommandError> {
+    // Format 9 never encrypts automatically, so only the wish for that needs a record.
+    if !state.has_format_10() && spec.auto_encryption.take() == Some(true) {
+        return Err(CommandError::AutoEncryptionDuringUpgrade);
+    }
+    let mut nodes = state.public_nodes();
+    spec.encrypted |= nodes.any(|node| spec.encrypts_with(node.advertised()));
+    Ok(())
+}
+
+fn check_tunnel_ports(state: &State) -> Result<(), CommandError> {
+    match state.publisher_of(&state.tunnel_ports()) {
+        Some((publisher, port)) => Err(CommandError::TunnelPortPublished { publisher, port }),
+        None => Ok(()),
+    }
 }
 
 /// Replaces the managers' unlock key.

@@ -205,6 +205,16 @@ pub enum CommandError {
         "node {node} is down, and the end of encryption would cut off its tasks: wait for it, or remove it"
     )]
     NodeEncrypts { node: String },
+    /// The published port would receive the packets of the tunnel.
+    #[error(
+        "{publisher} publishes port {port}/udp, which encryption needs: give it another port, or give all nodes another `tunnel_port`"
+    )]
+    TunnelPortPublished { publisher: String, port: u16 },
+    /// Format 9 cannot store the setting.
+    #[error(
+        "the cluster cannot encrypt automatically until all nodes run 0.11.0: finish the upgrade first, or run `netctl cluster update --encrypted`"
+    )]
+    AutoEncryptionDuringUpgrade,
 
     /// The network is for tasks of services only.
     #[error("network {name} not manually attachable")]
@@ -328,6 +338,8 @@ impl CommandError {
             | Self::FixedVni { .. }
             | Self::ClusterEncrypts { .. }
             | Self::NodeEncrypts { .. }
+            | Self::TunnelPortPublished { .. }
+            | Self::AutoEncryptionDuringUpgrade
             | Self::LastManager
             | Self::Volume(_)
             | Self::NotAdmitted(_)

@@ -64,6 +64,13 @@ impl Node {
         zone.filter(|it| !it.is_empty())
     }
 
+    /// The address to which other nodes send the packets of tasks; unspecified before the node's first session. On a host
+    /// with several addresses the session may come from another one, but that is all that a node of 0.10.0 reveals.
+    #[must_use]
+    pub fn advertised(&self) -> IpAddr {
+        self.description.advertised().unwrap_or(self.status.address)
+    }
+
     /// Whether it sends heartbeats, ready or not.
     #[must_use]
     pub fn is_present(&self) -> bool {

@@ -1,5 +1,7 @@
 //! Reports of nodes for which [`Description`] has no fields. They are labels, which every format stores.
 
+use std::net::IpAddr;
+
 use formats::Format;
 use model::HostNetworks;
 use model::spec::Labels;
@@ -9,6 +11,7 @@ use super::{Description, GenericResources};
 use crate::time::Time;
 
 const PREFIX: &str = "netd.";
+const ADDRESS: &str = "netd.address";
 const HOST_NETWORKS: &str = "netd.host-networks";
 const PROBLEM: &str = "netd.problem";
 const REJECTIONS: &str = "netd.rejections";
@@ -50,6 +53,18 @@ impl Description {
             self.labels.insert(PROBLEM.to_owned(), problem.to_owned());
         }
         self
+    }
+
+    /// Adds the address that the node advertises.
+    #[must_use]
+    pub fn advertising(mut self, address: IpAddr) -> Self {
+        self.labels.insert(ADDRESS.to_owned(), address.to_string());
+        self
+    }
+
+    /// The address that the node advertises; `None` until the node has reported it.
+    pub(super) fn advertised(&self) -> Option<IpAddr> {
+        self.labels.get(ADDRESS)?.parse().ok()
     }
 
     /// Addresses that the host uses besides networks of the cluster; `None` until the node has reported them.

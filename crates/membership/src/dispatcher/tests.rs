@@ -70,6 +70,7 @@ impl Leader {
             copies: Coordinator::default(),
             tunnels: crate::tunnels::TunnelBroker::default(),
             others: crate::OtherNodes::default(),
+            switch: tokio::sync::RwLock::default(),
             images: Images::new(files.path()),
         };
         tokio::spawn(services.notifier.clone().run(manager.clone()));

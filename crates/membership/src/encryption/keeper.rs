@@ -47,7 +47,7 @@ pub struct TunnelStatus {
 }
 
 /// Why this node cannot encrypt.
-fn missing() -> Option<&'static str> {
+pub(super) fn missing() -> Option<&'static str> {
     /// Asking for it may load a module, and only hosts without TUN devices need it.
     static IN_KERNEL: LazyLock<bool> = LazyLock::new(is_in_kernel);
     let exists = |path| std::path::Path::new(path).exists();

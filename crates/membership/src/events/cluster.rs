@@ -89,6 +89,9 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
     let name = object.name().map(|it| ("name".to_owned(), it.to_owned()));
     let mut detail = "";
     match object {
+        Object::Cluster(now) if switches_encryption(before, now) => {
+            detail = describe_encryption(now, &mut event);
+        }
         Object::Cluster(now) => {
             let (before, now) = before
                 .and_then(Cluster::unwrap)?
@@ -173,6 +176,24 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
         version: object.meta().version,
         ..event
     })
+}
+
+fn switches_encryption(before: Option<&Object>, now: &Cluster) -> bool {
+    let before = before.and_then(Cluster::unwrap);
+    before.is_some_and(|before| before.spec.encrypted != now.spec.encrypted)
+}
+
+/// Fills the event of a cluster whose encryption is switched, and returns its detail.
+fn describe_encryption(now: &Cluster, event: &mut Event) -> &'static str {
+    event
+        .attributes
+        .insert("name".to_owned(), "encryption".to_owned());
+    event.is_warning = !now.spec.encrypted;
+    if now.spec.encrypted {
+        "all networks are encrypted between nodes"
+    } else {
+        "networks are plain text between nodes, unless they have the option encrypted"
+    }
 }
 
 /// Fills the event of a service, and returns its detail.

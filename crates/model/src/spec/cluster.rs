@@ -1,14 +1,14 @@
 //! What holds for the whole cluster.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use ipnetwork::{IpNetwork, Ipv4Network};
 use serde::{Deserialize, Serialize};
 
 use super::Labels;
-use crate::Port;
 use crate::subnet::{NetworkError, fault, overlap};
+use crate::{Port, is_public};
 
 /// Certificates have to outlive the time that it takes to renew them.
 const LEAST_VALIDITY: Duration = Duration::from_secs(3600);
@@ -49,6 +49,10 @@ pub struct ClusterSpec {
     /// Whether services are rebalanced when a node has become ready.
     #[serde(default)]
     pub rebalance: bool,
+    /// Whether [`encrypted`](Self::encrypted) is set as soon as a node has a public address. `None` in a cluster from
+    /// before format 10, until a command states it.
+    #[serde(default)]
+    pub auto_encryption: Option<bool>,
 }
 
 impl Default for ClusterSpec {
@@ -77,6 +81,7 @@ impl Default for ClusterSpec {
             discovery: String::new(),
             routed: false,
             rebalance: false,
+            auto_encryption: None,
         }
     }
 }
@@ -126,6 +131,30 @@ pub enum BadCluster {
 impl ClusterSpec {
     /// The default of [`heartbeat`](Self::heartbeat).
     pub const HEARTBEAT: Duration = Duration::from_secs(5);
+
+    /// The defaults of a new cluster. It encrypts for public addresses unless its creation has `encrypted` set to `false`.
+    #[must_use]
+    pub fn initial(encrypted: Option<bool>) -> Self {
+        Self {
+            auto_encryption: Some(encrypted != Some(false)),
+            ..Self::default()
+        }
+    }
+
+    /// Applies the settings of encryption that a request states. A request that ends encryption also ends automatic
+    /// encryption. One that only repeats a present `false` does not: clients send back the spec that they have read.
+    pub fn set_encryption(&mut self, encrypted: Option<bool>, auto_encryption: Option<bool>) {
+        let ends = self.encrypted && encrypted == Some(false);
+        let stated = auto_encryption.or(ends.then_some(false));
+        self.auto_encryption = stated.or(self.auto_encryption);
+        self.encrypted = encrypted.unwrap_or(self.encrypted);
+    }
+
+    /// Whether all networks are encrypted once the cluster has a node with this address.
+    #[must_use]
+    pub fn encrypts_with(&self, address: IpAddr) -> bool {
+        self.encrypted || self.auto_encryption == Some(true) && is_public(address)
+    }
 
     /// Whether there can be such a cluster.
     ///

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::Accepted;
 use api::cluster::{
-    Authority, Backup, Change, Cluster, ClusterSpec, Contents, Founding, JoinTokens, Joining,
-    NodePlace, OldNode, Reference, Restoring, Rotation, Succession, UnlockKey,
+    Authority, Backup, Change, Cluster, ClusterSpec, Contents, Entered, Founding, JoinTokens,
+    Joining, NodePlace, OldNode, Reference, Restoring, Rotation, Succession, UnlockKey,
 };
 use control::ca::{JoinSecret, JoinToken, Signing};
 use control::command;
@@ -19,6 +19,7 @@ use super::spec::Same as _;
 use super::{reference, state_file, timestamp};
 use crate::Handle;
 use crate::ThisNode;
+use crate::public_addresses;
 use crate::refusal::Refusal;
 use membership::{self as cluster, Membership, MembershipError, RequestedAddresses};
 use model::chain;
@@ -61,18 +62,20 @@ pub(crate) async fn show(agent: &Handle) -> Result<api::cluster::Membership, Ref
     })
 }
 
-pub(crate) async fn found(agent: &Handle, wanted: &Founding) -> Result<Reference, Refusal> {
+pub(crate) async fn found(agent: &Handle, wanted: &Founding) -> Result<Entered, Refusal> {
+    let defaults = spec::ClusterSpec::initial(wanted.spec.encrypted);
     let founding = cluster::InitRequest {
         address: place(&wanted.place)?,
-        spec: changed(spec::ClusterSpec::default(), wanted.spec.clone())?,
+        spec: changed(defaults, wanted.spec.clone())?,
         availability: wanted.availability.same(),
         force_new_cluster: wanted.force_new_cluster,
     };
     let node = membership(agent)?.init(founding).await?;
-    Ok(entered(agent, node).await)
+    entered(agent, node).await;
+    Ok(public_addresses::created(agent, node))
 }
 
-pub(crate) async fn join(agent: &Handle, wanted: &Joining) -> Result<Reference, Refusal> {
+pub(crate) async fn join(agent: &Handle, wanted: &Joining) -> Result<Entered, Refusal> {
     if wanted.token.is_empty() {
         return Err(Refusal::Unusable("join token is necessary".to_owned()));
     }
@@ -86,8 +89,9 @@ pub(crate) async fn join(agent: &Handle, wanted: &Joining) -> Result<Reference, 
         address: place(&wanted.place)?,
         availability: wanted.availability.same(),
     };
-    let node = membership(agent)?.join(joining).await?;
-    Ok(entered(agent, node).await)
+    let joined = membership(agent)?.join(joining).await?;
+    entered(agent, joined.node).await;
+    Ok(public_addresses::joined(agent, joined))
 }
 
 pub(crate) async fn back_up(agent: &ThisNode) -> Result<Backup, Refusal> {
@@ -150,6 +154,7 @@ pub(super) async fn restore_with(
     };
     let node = membership(agent)?.restore(restoring).await?;
     let id = entered(agent, node).await.id;
+    warnings.extend(public_addresses::created(agent, node).warnings);
     Ok(Accepted { id, warnings })
 }
 
@@ -338,6 +343,7 @@ fn cluster(manager: &Manager) -> Option<Cluster> {
             data_path_port: Some(spec.data_path_port.get()),
             autolock: Some(spec.autolock),
             encrypted: Some(spec.encrypted),
+            auto_encryption: None,
             routed: spec.routed.then_some(true),
             rebalance: spec.rebalance.then_some(true),
             heartbeat_ms: (spec.heartbeat != spec::ClusterSpec::default().heartbeat)
@@ -351,6 +357,7 @@ fn cluster(manager: &Manager) -> Option<Cluster> {
             .filter(|it| it.manager.is_some())
             .count() as u64,
         format: state.format().number(),
+        auto_encryption: spec.auto_encryption,
         held_back_by: control::held_back_by(&state)
             .map(|it| old_node(it))
             .collect(),
@@ -376,6 +383,7 @@ fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::Clu
         data_path_port,
         autolock,
         encrypted,
+        auto_encryption,
         routed,
         rebalance,
         heartbeat_ms,
@@ -389,7 +397,7 @@ fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::Clu
     spec.discovery = discovery.unwrap_or(spec.discovery);
     spec.docker = docker.unwrap_or(spec.docker);
     spec.heartbeat = heartbeat_ms.map_or(spec.heartbeat, Duration::from_millis);
-    spec.encrypted = encrypted.unwrap_or(spec.encrypted);
+    spec.set_encryption(encrypted, auto_encryption);
     spec.routed = routed.unwrap_or(spec.routed);
     spec.rebalance = rebalance.unwrap_or(spec.rebalance);
     spec.autolock = autolock.unwrap_or(spec.autolock);

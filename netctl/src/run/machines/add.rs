@@ -1,8 +1,9 @@
 //! `netctl node add`: check all machines ─► install and run `doctor` on all ─► join one after the other.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 
-use api::cluster::{Availability, Founding, Joining, Membership, NodePlace, Role};
+use api::cluster::{Availability, Entered, Founding, Joining, Membership, NodePlace, Role};
 use api::{Client, NodeApi as _};
 
 use super::{Package, Server, all, check_ready};
@@ -82,16 +83,16 @@ pub(in crate::run) async fn add(
             .then(|| format!("0.0.0.0:{}", ports.managers)),
     };
     let manager = cluster.as_ref().map_or(&first.client, |it| it.0);
+    let mut notes = BTreeSet::new();
     if cluster.is_none() {
         let mut founding = Founding {
             place: place.clone(),
             ..Founding::default()
         };
         founding.spec.data_path_port = Some(ports.data_path);
-        manager
-            .found(&founding)
-            .await
-            .map_err(|it| first.fault(it))?;
+        let created = manager.found(&founding).await;
+        let created = created.map_err(|error| first.fault(error))?;
+        warn(&created.warnings);
         say(
             &[format!(
                 "Cluster created: use it with `netctl --host ssh://{}`.",
@@ -99,9 +100,13 @@ pub(in crate::run) async fn add(
             )],
             out,
         )?;
+        say_once(created.notes, &mut notes, out)?;
     }
     for server in &servers {
-        say(&[server.join(manager, &place, &args).await?], out)?;
+        let entered = server.join(manager, &place, &args).await?;
+        warn(&entered.warnings);
+        say_once(entered.notes, &mut notes, out)?;
+        say(&[server.wait_until_ready(manager, &args).await?], out)?;
     }
     // Only now can the ports between nodes be checked.
     let checks = servers.iter().map(|it| {
@@ -115,6 +120,16 @@ pub(in crate::run) async fn add(
     )
     .await
     .map(drop)
+}
+
+/// Prints the notes that no earlier machine has had.
+fn say_once(
+    mut notes: Vec<String>,
+    said: &mut BTreeSet<String>,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    notes.retain(|note| said.insert(note.clone()));
+    say(&notes, out)
 }
 
 #[derive(Clone, Copy)]
@@ -235,30 +250,33 @@ impl Server {
         Ok(())
     }
 
-    /// Returns the line to print.
+    /// Joins the machine, unless it is in the cluster already.
     async fn join(
         &self,
         manager: &Client,
         place: &NodePlace,
         args: &Add,
-    ) -> Result<String, Failure> {
-        if self.client.membership().await?.cluster_id.is_empty() {
-            let tokens = manager.join_tokens().await?;
-            let joining = Joining {
-                managers: manager.membership().await?.managers,
-                token: if args.manager {
-                    tokens.manager
-                } else {
-                    tokens.worker
-                },
-                availability: Availability::Active,
-                place: place.clone(),
-            };
-            self.client
-                .join(&joining)
-                .await
-                .map_err(|it| self.fault(Failure::from(it).explanation()))?;
+    ) -> Result<Entered, Failure> {
+        if !self.client.membership().await?.cluster_id.is_empty() {
+            return Ok(Entered::default());
         }
+        let tokens = manager.join_tokens().await?;
+        let joining = Joining {
+            managers: manager.membership().await?.managers,
+            token: if args.manager {
+                tokens.manager
+            } else {
+                tokens.worker
+            },
+            availability: Availability::Active,
+            place: place.clone(),
+        };
+        let joined = self.client.join(&joining).await;
+        joined.map_err(|error| self.fault(Failure::from(error).explanation()))
+    }
+
+    /// Returns the line to print.
+    async fn wait_until_ready(&self, manager: &Client, args: &Add) -> Result<String, Failure> {
         let id = self.client.membership().await?.node_id;
         let ready = async || {
             let node = manager.node(&id).await?;
