@@ -69,6 +69,9 @@ pub(super) fn examine(survey: &Survey, readings: &Readings, groups: &[Group]) ->
     if is_due && lifts_encryption(survey, readings) {
         remarks.add(Code::Ingress, "only the swarm encrypts its ingress network: run `netctl network update ingress --encrypted`");
     }
+    if is_due && readings.encrypts_all {
+        remarks.notes.insert("netd encrypts all networks, which lowers their MTU by 80 bytes; a return to a plain network of the swarm needs `--ignore network-restriction:NETWORK`".to_owned());
+    }
     for node in survey
         .outsiders()
         .filter(|it| is_due && it.spec.availability == Availability::Active)
