@@ -50,7 +50,15 @@ impl Capture {
     /// When the kernel refuses the socket.
     pub fn start(lab: &Lab, marker: &'static str) -> Result<Self> {
         let entries = &lab.document().nodes;
-        let nodes: BTreeSet<IpAddr> = entries.iter().flat_map(|it| it.addresses.clone()).collect();
+        let nodes = entries.iter().flat_map(|entry| entry.addresses.clone());
+        Self::between(lab, nodes.collect(), marker)
+    }
+
+    /// The same for frames between these addresses.
+    ///
+    /// # Errors
+    /// When the kernel refuses the socket.
+    pub fn between(lab: &Lab, nodes: BTreeSet<IpAddr>, marker: &'static str) -> Result<Self> {
         let socket = netns::inside(&lab.namespace("wire"), || {
             let protocol = Protocol::from(i32::from(ALL.to_be()));
             let socket = Socket::new(Domain::PACKET, Type::RAW, Some(protocol))?;

@@ -20,6 +20,7 @@ const WITHOUT_VXLAN: &str = "table inet closed { chain input { type filter hook 
 
 mod matrix;
 mod paths;
+mod public;
 
 /// Part of each answer of the demo's server.
 const MARKER: &str = " sees ";

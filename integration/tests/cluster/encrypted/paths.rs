@@ -45,7 +45,6 @@ fn encrypted_cluster_works_through_nat() -> Result<()> {
     (1..=2).try_for_each(|number| translate(&lab, number))?;
     lab.start_all()?;
     let join = "netctl cluster init --advertise-addr 203.0.113.1
-        netctl cluster update --encrypted
         netctl --socket n2.sock cluster join --advertise-addr 203.0.113.2 --token $(netctl cluster token worker -q) 203.0.113.1
         netctl network create --attachable app";
     run_in(&lab, join)?;
