@@ -63,6 +63,7 @@ pub(crate) struct Args {
     /// Use the netd of another machine: ssh://USER@HOST, https://HOST:PORT or http://HOST:PORT [env: NETD_HOST]
     ///
     /// For an `api_address`, NETD_TOKEN has the token, and NETD_CACERT the file of a CA that the system does not know.
+    /// With http://, a token is only sent to loopback.
     #[arg(
         short = 'H',
         long = "host",

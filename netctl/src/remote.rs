@@ -5,9 +5,11 @@ pub(crate) mod ssh;
 mod tls;
 
 use std::env;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use api::{Client, TokenSecret};
+use axum::http::uri::Authority;
 
 use crate::failure::Failure;
 
@@ -52,7 +54,7 @@ pub(crate) fn client(socket: PathBuf) -> Result<Client, Failure> {
             .parse::<ssh::Machine>()
             .map_err(|it| Failure::Over(it.to_string()))?
             .client()),
-        "http" => Ok(Client::over_tcp(address.trim_end_matches('/'), token())),
+        "http" => plain_client(address.trim_end_matches('/'), token()),
         "https" => tls::client(
             address,
             &tls::Files {
@@ -65,6 +67,25 @@ pub(crate) fn client(socket: PathBuf) -> Result<Client, Failure> {
             "netctl has no {scheme}://: use ssh://USER@HOST, https://HOST:PORT, http://HOST:PORT, or --context"
         ))),
     }
+}
+
+/// A client without TLS. A token does not show its role, and a refusal by netd would come too late, so none leaves this machine.
+fn plain_client(address: &str, token: Option<TokenSecret>) -> Result<Client, Failure> {
+    if token.is_some() && !is_loopback(address) {
+        return Err(Failure::Over(format!(
+            "NETD_TOKEN is not sent to http://{address}, since it would cross the network in clear text: \
+             set api_tls on that node, and use `--host https://{address}`"
+        )));
+    }
+    Ok(Client::over_tcp(address, token))
+}
+
+fn is_loopback(address: &str) -> bool {
+    address.parse::<Authority>().is_ok_and(|authority| {
+        let host = authority.host().trim_matches(['[', ']']);
+        let ip = host.parse::<IpAddr>();
+        host.eq_ignore_ascii_case("localhost") || ip.is_ok_and(|ip| ip.to_canonical().is_loopback())
+    })
 }
 
 /// A client that fails at its first request: some commands need none.
@@ -81,4 +102,29 @@ fn token() -> Option<TokenSecret> {
 
 fn variable(name: &str) -> Option<String> {
     Some(env::var(name).ok()?.trim().to_owned()).filter(|it| !it.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_goes_without_tls_only_to_loopback() {
+        for (address, is_sent) in [
+            ("127.0.0.1:2380", true),
+            ("[::1]:2380", true),
+            ("[::ffff:127.0.0.1]:2380", true),
+            ("localhost:2380", true),
+            ("192.0.2.1:2380", false),
+            ("[2001:db8::1]:2380", false),
+            ("n1:2380", false),
+            ("localhost.example:2380", false),
+            ("127.0.0.1.example:2380", false),
+        ] {
+            let secret = "netd_1".to_owned();
+            let client = plain_client(address, Some(TokenSecret { secret }));
+            assert_eq!(client.is_ok(), is_sent, "{address}");
+            assert!(plain_client(address, None).is_ok(), "{address}");
+        }
+    }
 }

@@ -76,7 +76,7 @@ pub(super) fn client(name: &str) -> Result<Client, Failure> {
     let file =
         |name| Some(store.join("tls").join(&id).join("docker").join(name)).filter(|it| it.exists());
     match (file("ca.pem"), file("cert.pem").zip(file("key.pem"))) {
-        // Only `http://` sends a token in clear text.
+        // Only `http://` sends a token without TLS, and only to loopback.
         (None, None) => Ok(Client::over_tcp(address, None)),
         (ca, identity) => tls::client(address, &Files { ca, identity }, token()),
     }
