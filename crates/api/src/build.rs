@@ -30,10 +30,16 @@ pub struct BuildSpec {
     pub squashes: bool,
     /// The platform, which has to be the node's.
     pub platform: Option<String>,
-    /// Whether `RUN` has no network instead of the host's.
+    /// Whether `RUN` has no network instead of the default network of containers.
     pub is_offline: bool,
+    /// Whether `RUN` has the host's network instead.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_host_network: bool,
     /// Further entries of `/etc/hosts`.
     pub hosts: Vec<(String, IpAddr)>,
+    /// Names in `/etc/hosts` for the node's address: `host-gateway`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub gateway_hosts: Vec<String>,
     /// Limits of `RUN`.
     pub limits: BuildLimits,
     /// Logins by the host and port of their registry.

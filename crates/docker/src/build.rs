@@ -1,7 +1,7 @@
 //! `docker build` for clients that send their context as an archive. BuildKit's own protocol is not spoken.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use api::body::{Channel, Sender};
 use api::cluster::RegistryLogin;
@@ -138,8 +138,14 @@ fn spec(parameters: &Parameters, headers: &HeaderMap) -> Result<BuildSpec> {
     // An argument without a value keeps the Dockerfile's default.
     let arguments: BTreeMap<String, Option<String>> = decode(parameters, "buildargs")?;
     let arguments = arguments.into_iter();
-    let hosts = parameters.all("extrahosts");
-    let hosts = hosts.iter().filter(|it| !it.is_empty());
+    let (mut hosts, mut gateway_hosts) = (Vec::new(), Vec::new());
+    for entry in parameters.all("extrahosts") {
+        match entry.split_once([':', '=']) {
+            Some((name, "host-gateway")) => gateway_hosts.push(name.to_owned()),
+            None if entry.is_empty() => {}
+            Some(_) | None => hosts.push(host(&entry)?),
+        }
+    }
     Ok(BuildSpec {
         tags: Vec::from_iter(parameters.all("t").into_iter().filter(|it| !it.is_empty())),
         dockerfile: text("dockerfile"),
@@ -153,7 +159,9 @@ fn spec(parameters: &Parameters, headers: &HeaderMap) -> Result<BuildSpec> {
         squashes: parameters.is_set("squash"),
         platform: text("platform"),
         is_offline: parameters.get("networkmode") == Some("none"),
-        hosts: hosts.map(|it| host(it)).collect::<Result<_>>()?,
+        has_host_network: parameters.get("networkmode") == Some("host"),
+        hosts,
+        gateway_hosts,
         limits: limits(parameters)?,
         logins: logins(headers)?,
     })
@@ -165,8 +173,8 @@ fn refuse_unsupported(parameters: &Parameters) -> Result<()> {
         (Some(_), _) => {
             "netd downloads no build contexts: send the files, as \"docker build URL\" does"
         }
-        (None, Some(mode)) if !["default", "host", "none"].contains(&mode) => {
-            "builds have the network \"host\" or \"none\""
+        (None, Some(mode)) if !["default", "bridge", "host", "none"].contains(&mode) => {
+            "builds have the network \"default\", \"host\" or \"none\""
         }
         _ if is_stated(parameters, "outputs") => BUILDKIT,
         _ if is_stated(parameters, "isolation") || is_stated(parameters, "securityopt") => {
@@ -181,10 +189,7 @@ fn warnings(parameters: &Parameters, spec: &BuildSpec) -> Vec<String> {
     let unknown = parameters.names().filter(|it| !KNOWN.contains(it));
     let unknown = unknown.filter(|it| is_stated(parameters, it));
     let mut all: Vec<_> = unknown.map(|it| format!("{it} has no effect")).collect();
-    if matches!(parameters.get("networkmode"), None | Some("default")) {
-        all.push("RUN has the network of the host".to_owned());
-    }
-    if spec.is_offline && !spec.hosts.is_empty() {
+    if spec.is_offline && !(spec.hosts.is_empty() && spec.gateway_hosts.is_empty()) {
         all.push("extrahosts has no effect without a network".to_owned());
     }
     all
@@ -199,11 +204,7 @@ fn decode<T: DeserializeOwned + Default>(parameters: &Parameters, name: &str) ->
 
 fn host(text: &str) -> Result<(String, IpAddr)> {
     let host = text.split_once([':', '=']).and_then(|(name, address)| {
-        let address = match address {
-            // `RUN` shares the host's network.
-            "host-gateway" => Ipv4Addr::LOCALHOST.into(),
-            address => address.trim_matches(['[', ']']).parse().ok()?,
-        };
+        let address = address.trim_matches(['[', ']']).parse().ok()?;
         Some((name.to_owned(), address))
     });
     host.ok_or_else(|| Error::invalid(format!("invalid extra host: {text}")))
@@ -349,6 +350,7 @@ mod tests {
             ("memswap", "-1"),
             ("memory", "0"),
             ("extrahosts", "db:[::1]"),
+            ("extrahosts", "node:host-gateway"),
             ("cachefrom", r#"["a"]"#),
             ("future", "[]"),
             ("networkmode", "host"),
@@ -357,6 +359,7 @@ mod tests {
         assert_eq!(read.tags, ["a", "b:1"]);
         assert_eq!(json!(read.arguments), json!({"A": "1"}));
         assert_eq!(json!(read.hosts), json!([["db", "::1"]]));
+        assert_eq!(read.gateway_hosts, ["node"]);
         let limits = &read.limits;
         assert_eq!(
             (limits.memory_bytes, limits.memory_swap_bytes),
@@ -365,7 +368,7 @@ mod tests {
         assert_eq!(warnings(&parameters, &read), ["cachefrom has no effect"]);
         for (name, value, status) in [
             ("remote", "https://example.com/a.git", 501),
-            ("networkmode", "bridge", 501),
+            ("networkmode", "container:db", 501),
             ("outputs", r#"[{"Type":"local"}]"#, 501),
             ("securityopt", "no-new-privileges", 501),
             ("memory", "much", 400),
@@ -374,6 +377,20 @@ mod tests {
         ] {
             let error = spec(&Parameters::of(&[(name, value)]), &HeaderMap::new()).unwrap_err();
             assert_eq!(error.status(), status, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_build_has_the_hosts_network_only_if_it_asks() {
+        for (mode, expected) in [
+            ("", (false, false)),
+            ("default", (false, false)),
+            ("bridge", (false, false)),
+            ("host", (true, false)),
+            ("none", (false, true)),
+        ] {
+            let read = spec(&Parameters::of(&[("networkmode", mode)]), &HeaderMap::new()).unwrap();
+            assert_eq!((read.has_host_network, read.is_offline), expected, "{mode}");
         }
     }
 

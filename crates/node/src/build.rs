@@ -1,5 +1,6 @@
 //! Builds of images, by buildah.
 //!
+//! `RUN` has a place on the default network of containers, unless the request names another network (`network`).
 //! buildah reaches no registry. netd finds or pulls the images that a Dockerfile names, copies them into buildah's storage, and
 //! translates the instructions (`dockerfile`). The result is loaded into the node's store.
 //!
@@ -15,40 +16,39 @@ mod context;
 mod dockerfile;
 mod links;
 mod mount_points;
+mod network;
 mod settings;
+mod work;
+mod wrapper;
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use api::{Archive, BuildEvent, BuildSpec, Feeder};
+use dataplane::Namespace;
 use http_body_util::BodyExt as _;
 use images::{Credentials, Image, Name, Platform};
-use runtime::{NoRuntime, OciRuntime};
+use runtime::NoRuntime;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-use crate::host::random;
+use crate::containers::{BuildNetwork, Containers, StartError};
 use crate::images::Images;
 use buildah::Buildah;
 use context::Context;
 use dockerfile::{Base, Dockerfile, Translation, Translator};
+use network::Network;
+use work::Work;
 
 pub use buildah::{Version, installed};
 pub use dockerfile::BadDockerfile;
-pub use mount_points::run_as_runtime;
+pub use wrapper::run_as_runtime;
 
 const DIRECTORY: &str = "build";
-const CACHE: &str = "cache";
-/// In [`CACHE`]: a link to the directory that has replaced the others there.
-const CURRENT: &str = "current";
-/// The start of the names of such directories.
-const FRESH: &str = "new-";
-const WORK: &str = "running";
 /// Files of one build, in its directory.
 const CONTEXT: &str = "context";
 const DOCKERFILE: &str = "Dockerfile";
@@ -74,6 +74,9 @@ pub enum BuildError {
     /// `RUN` needs one.
     #[error(transparent)]
     NoRuntime(#[from] NoRuntime),
+    /// The node cannot give it a place on the default network.
+    #[error("connect the build to the default network: {0}; see `netctl doctor`")]
+    Network(StartError),
     /// The context is no archive, or is incomplete.
     #[error("read the build context")]
     Context(#[source] io::Error),
@@ -122,7 +125,7 @@ pub enum BuildError {
 pub struct Builder {
     directory: PathBuf,
     images: Images,
-    runtime: Result<OciRuntime, NoRuntime>,
+    containers: Containers,
 }
 
 /// A build whose context has arrived.
@@ -134,29 +137,23 @@ pub struct Build {
     context: Context,
     /// Options of `buildah build`.
     options: Vec<String>,
+    network: Network,
     /// The directory of its cache.
     cache: PathBuf,
     buildah: Buildah,
     images: Images,
+    containers: Containers,
     work: Work,
-}
-
-/// The directory of a build, which is removed with this value.
-#[derive(Debug)]
-struct Work {
-    path: PathBuf,
-    parent: PathBuf,
-    lock: File,
 }
 
 impl Builder {
     /// A builder with its files below `state`, an absolute path.
     #[must_use]
-    pub fn new(state: &Path, images: Images, runtime: Result<OciRuntime, NoRuntime>) -> Self {
+    pub fn new(state: &Path, images: Images, containers: Containers) -> Self {
         Self {
             directory: state.join(DIRECTORY),
             images,
-            runtime,
+            containers,
         }
     }
 
@@ -175,10 +172,8 @@ impl Builder {
             }
             let cache = work.cache(spec.skips_cache)?;
             let buildah = Buildah::find(&cache, &work.path)?;
-            let options = buildah::options(
-                &spec,
-                &mount_points::wrap(&work.path, &self.runtime?.program)?,
-            )?;
+            let wrapper = wrapper::wrap(&work.path, &self.containers.runtime()?.program, &spec)?;
+            let (options, network) = (buildah::options(&spec, &wrapper)?, Network::of(&spec)?);
             let tags = spec
                 .tags
                 .iter()
@@ -194,13 +189,22 @@ impl Builder {
                 spec,
                 tags,
                 options,
+                network,
                 cache,
                 buildah,
                 images: self.images,
+                containers: self.containers,
                 work,
             })
         })
         .await
+    }
+
+    /// Removes the files and containers of builds that have ended with an earlier netd. Blocks.
+    pub fn remove_interrupted(self) {
+        if let Err(error) = work::remove_interrupted(&self.directory) {
+            warn!(%error, "the files of an interrupted build stay");
+        }
     }
 
     /// Removes the cache, and returns its size in bytes.
@@ -208,16 +212,7 @@ impl Builder {
     /// # Errors
     /// When a build is running.
     pub async fn prune(self) -> Result<u64, BuildError> {
-        blocking(move || {
-            let lock = open(&self.directory)?;
-            lock.try_lock().map_err(|_| BuildError::Busy)?;
-            let size = size(&self.directory);
-            for name in [CACHE, WORK] {
-                mounts::remove_tree(&self.directory.join(name))?;
-            }
-            Ok(size)
-        })
-        .await
+        blocking(move || work::prune(&self.directory)).await
     }
 }
 
@@ -268,9 +263,13 @@ impl Build {
         }
         let build = self.clone();
         let translation = blocking(move || build.translate(&bases)).await?;
-        self.buildah
-            .build(&self.options, &translation.arguments, &ids, output)
-            .await?;
+        if !translation.unused.is_empty() {
+            let names = Vec::from_iter(translation.unused.iter().map(String::as_str)).join(" ");
+            // Docker's words.
+            let warning = format!("[Warning] One or more build-args [{names}] were not consumed\n");
+            output.offer(BuildEvent::Output(warning));
+        }
+        self.run_steps(&translation, &ids, output).await?;
 
         if self.spec.skips_cache {
             self.work.make_current(&self.cache)?;
@@ -294,11 +293,42 @@ impl Build {
         .await
     }
 
+    /// Runs buildah. The build has its place on the default network only meanwhile.
+    async fn run_steps(
+        &self,
+        translation: &Translation,
+        ids: &[(&str, String)],
+        output: &Feeder<BuildEvent>,
+    ) -> Result<(), BuildError> {
+        let place = if self.network == Network::Default && translation.has_run {
+            let created = BuildNetwork::create(&self.containers).await;
+            Some(created.map_err(BuildError::Network)?)
+        } else {
+            None
+        };
+        let namespace = place.as_ref().map(BuildNetwork::namespace);
+        let mut options = self.options.clone();
+        options.extend(
+            self.network
+                .options(namespace.as_ref().map(Namespace::path)),
+        );
+        options.extend(network::hosts(&self.spec, self.containers.node_address()));
+        let built = self
+            .buildah
+            .build(&options, &translation.arguments, ids, output)
+            .await;
+        if let Some(place) = place {
+            place.remove().await;
+        }
+        built
+    }
+
     /// Writes buildah's Dockerfile.
     fn translate(&self, bases: &BTreeMap<String, Base>) -> Result<Translation, BuildError> {
         let translator = Translator {
             file: &self.dockerfile,
             spec: &self.spec,
+            network: self.network,
             bases,
             context: &self.context,
             version: self.buildah.version,
@@ -341,127 +371,6 @@ impl Build {
     }
 }
 
-impl Work {
-    fn create(parent: &Path) -> io::Result<Self> {
-        let lock = open(parent)?;
-        if lock.try_lock().is_ok() {
-            // Builds that have ended with an earlier netd.
-            mounts::remove_tree(&parent.join(WORK))?;
-        }
-        lock.lock_shared()?;
-        let path = parent.join(WORK).join(format!("{:032x}", random()));
-        fs::create_dir_all(&path)?;
-        fs::create_dir_all(parent.join(CACHE))?;
-        Ok(Self {
-            path,
-            parent: parent.to_owned(),
-            lock,
-        })
-    }
-
-    /// The directory of the cache. buildah takes the oldest layer that matches, so after a build without the cache the
-    /// next one would return to the old result, unless that build has begun a new cache.
-    fn cache(&self, is_new: bool) -> io::Result<PathBuf> {
-        let all = self.parent.join(CACHE);
-        if is_new {
-            let fresh = all.join(format!("{FRESH}{:x}", random() >> 104));
-            return fs::create_dir(&fresh).map(|()| fresh);
-        }
-        Ok(fs::read_link(all.join(CURRENT))
-            .map(|it| all.join(it))
-            .unwrap_or(all))
-    }
-
-    /// Gives later builds the new cache of one that has succeeded.
-    fn make_current(&self, cache: &Path) -> io::Result<()> {
-        let link = self.path.join(CURRENT);
-        std::os::unix::fs::symlink(cache.file_name().unwrap_or_default(), &link)?;
-        fs::rename(link, self.parent.join(CACHE).join(CURRENT))
-    }
-
-    /// Ends the use of the cache, and empties it if it is too large and no other build runs; returns whether it has.
-    fn limit_cache(&self, bytes: u64) -> io::Result<bool> {
-        let cache = self.parent.join(CACHE);
-        if self.lock.try_lock().is_err() {
-            return Ok(false);
-        }
-        let current = fs::read_link(cache.join(CURRENT)).ok();
-        for entry in fs::read_dir(&cache)?.flatten() {
-            let name = entry.file_name();
-            let is_unused = current.as_ref().map_or_else(
-                || name.to_string_lossy().starts_with(FRESH),
-                |it| name != *it,
-            );
-            if is_unused && entry.file_type()?.is_dir() {
-                mounts::remove_tree(&entry.path())?;
-            }
-        }
-        // New builds need not wait for the measurement.
-        self.lock.lock_shared()?;
-        let is_over = size(&cache) > bytes && self.lock.try_lock().is_ok();
-        if is_over {
-            mounts::remove_tree(&cache)?;
-        }
-        Ok(is_over)
-    }
-
-    /// Extracts the context, with the limits that layers have.
-    fn extract(&self) -> io::Result<()> {
-        let file = self.path.join(ARCHIVE);
-        pad(&File::options().read(true).write(true).open(&file)?)?;
-        let extracted = images::extract_archive(File::open(&file)?, &self.path.join(CONTEXT));
-        extracted.map_err(|error| io::Error::other(model::chain(&error)))?;
-        fs::remove_file(file)
-    }
-}
-
-impl Drop for Work {
-    fn drop(&mut self) {
-        if let Err(error) = mounts::remove_tree(&self.path) {
-            warn!(path = %self.path.display(), %error, "the files of a build stay");
-        }
-    }
-}
-
-/// Completes the last block of an archive that ends with a file's content, as Docker's client sends it for a Dockerfile
-/// outside of the context.
-fn pad(file: &File) -> io::Result<()> {
-    let (length, mut archive) = (file.metadata()?.len(), tar::Archive::new(file));
-    let last = archive
-        .entries_with_seek()?
-        .raw(true)
-        .map_while(Result::ok)
-        .last();
-    if last.is_some_and(|it| it.raw_file_position().checked_add(it.size()) == Some(length)) {
-        file.set_len(length.next_multiple_of(512))?;
-    }
-    Ok(())
-}
-
-/// Opens the directory of all builds, to lock it.
-fn open(directory: &Path) -> io::Result<File> {
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(directory)?;
-    File::open(directory)
-}
-
-/// The disk space of the files below a directory.
-fn size(directory: &Path) -> u64 {
-    let (mut bytes, mut directories) = (0, vec![directory.to_owned()]);
-    while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-            match entry.metadata() {
-                Ok(file) if file.is_dir() => directories.push(entry.path()),
-                Ok(file) => bytes += file.blocks() * 512,
-                Err(_) => {}
-            }
-        }
-    }
-    bytes
-}
-
 fn tag(text: &str) -> Result<Name, BuildError> {
     let name: Name = text.parse().map_err(images::Error::from)?;
     match name.digest() {
@@ -494,21 +403,4 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BuildError> + Send + 'static,
 ) -> Result<T, BuildError> {
     spawn_blocking(work).await.map_err(io::Error::other)?
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_last_build_empties_a_cache_that_is_too_large() {
-        let directory = tempfile::tempdir().unwrap();
-        let [first, last] = [(); 2].map(|()| Work::create(directory.path()).unwrap());
-        let layer = directory.path().join(CACHE).join("layer");
-        fs::write(&layer, [1; 8192]).unwrap();
-        assert!(!first.limit_cache(100).unwrap());
-        drop(first);
-        assert!(!last.limit_cache(1 << 20).unwrap() && layer.exists());
-        assert!(last.limit_cache(100).unwrap() && !layer.exists());
-    }
 }

@@ -11,8 +11,17 @@ use crate::refusal::Refusal;
 const QUEUE: usize = 64;
 
 fn builder(agent: &Handle) -> Builder {
-    let (images, runtime) = (agent.images.clone(), agent.containers.runtime());
-    Builder::new(&agent.host.state_dir, images, runtime)
+    Builder::new(
+        &agent.host.state_dir,
+        agent.images.clone(),
+        agent.containers.clone(),
+    )
+}
+
+/// Starts to remove what the builds of an earlier netd have left. Needs a tokio runtime.
+pub fn remove_interrupted_builds(agent: &Handle) {
+    let builder = builder(agent);
+    tokio::task::spawn_blocking(move || builder.remove_interrupted());
 }
 
 pub(crate) async fn build(
@@ -61,6 +70,7 @@ fn refusal(error: BuildError) -> Refusal {
         BuildError::NoBuildah
         | BuildError::OldBuildah(_)
         | BuildError::NoRuntime(_)
+        | BuildError::Network(_)
         | BuildError::Buildah(_)
         | BuildError::ReplacedLink(_)
         | BuildError::Cancelled

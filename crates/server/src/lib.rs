@@ -55,6 +55,7 @@ mod traffic;
 mod vip;
 mod volume;
 
+pub use build::remove_interrupted_builds;
 pub use docker_cluster::{Strategy, cluster_router};
 pub use handle::{Handle, Parts};
 pub use managed::address::interfaces::record_interfaces;

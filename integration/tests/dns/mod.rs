@@ -6,4 +6,4 @@ mod load;
 mod resolvers;
 mod restart;
 mod server;
-mod upstream;
+pub(crate) mod upstream;

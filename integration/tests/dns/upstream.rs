@@ -13,7 +13,7 @@ use integration::{can_make_labs, netns};
 use super::client::{A, AAAA, TestLab, ask, ask_on, connect, found};
 
 /// A name server that answers every query with 192.0.2.7, except for names that begin with `no`.
-struct Upstream {
+pub(crate) struct Upstream {
     udp: UdpSocket,
     tcp: TcpListener,
     asked: AtomicU32,
@@ -76,6 +76,22 @@ impl Upstream {
     }
 }
 
+/// Runs `work` while a name server answers at an address of a namespace.
+pub(crate) fn with_upstream(
+    namespace: &str,
+    address: SocketAddr,
+    work: impl FnOnce(&Upstream) -> Result<()>,
+) -> Result<()> {
+    let upstream = netns::inside(namespace, || Upstream::new(address))??;
+    std::thread::scope(|scope| {
+        let serving = scope.spawn(|| upstream.serve());
+        let outcome = work(&upstream);
+        upstream.stop.store(true, Relaxed);
+        serving.join().expect("the server does not panic")?;
+        outcome
+    })
+}
+
 #[test]
 fn other_names_are_forwarded_to_the_nodes_resolvers() -> Result<()> {
     if !can_make_labs() {
@@ -91,14 +107,8 @@ fn other_names_are_forwarded_to_the_nodes_resolvers() -> Result<()> {
     let args = vec!["--dns".to_owned(), format!("{dead},{server}")];
     spec.node_args.insert("n1".to_owned(), args);
     let mut bench = TestLab::with(spec)?;
-    let upstream = netns::inside(&bench.lab.namespace("client"), || Upstream::new(server))??;
-    std::thread::scope(|scope| {
-        let serving = scope.spawn(|| upstream.serve());
-        let outcome = check(&mut bench, &upstream);
-        upstream.stop.store(true, Relaxed);
-        serving.join().expect("the server does not panic")?;
-        outcome
-    })?;
+    let client = bench.lab.namespace("client");
+    with_upstream(&client, server, |upstream| check(&mut bench, upstream))?;
     bench.lab.down()
 }
 

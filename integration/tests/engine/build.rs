@@ -1,8 +1,13 @@
 //! `docker build` without BuildKit.
 
-use anyhow::{Result, ensure};
-use integration::{can_make_labs, command, report_skip};
+use std::net::SocketAddr;
+use std::time::Duration;
 
+use anyhow::{Context as _, Result, ensure};
+use integration::lab::{Family, Lab, Mode, Spec};
+use integration::{can_make_labs, command, image, report_skip, wait};
+
+use crate::dns::upstream::with_upstream;
 use crate::docker::{nodes, run};
 
 #[test]
@@ -14,7 +19,15 @@ fn images_are_built_from_those_of_the_node() -> Result<()> {
         report_skip("needs buildah");
         return Ok(());
     }
-    let lab = nodes("build", 1)?;
+    let mut spec = Spec {
+        mode: Mode::Plain,
+        ..Spec::new(&Spec::unique_name("build"), 1)
+    };
+    let resolver = SocketAddr::from(([127, 0, 0, 1], 5353));
+    spec.node_args
+        .insert("n1".to_owned(), vec![format!("--dns={resolver}")]);
+    let mut lab = Lab::started(spec)?;
+    image::write("web:1", &lab.file("web.tar"))?;
     let script = r#"
         export DOCKER_BUILDKIT=0; docker load -q -i web.tar >/dev/null
         mkdir context; echo one >context/a; echo two >context/b; echo b >context/.dockerignore
@@ -46,7 +59,75 @@ fn images_are_built_from_those_of_the_node() -> Result<()> {
         --x, $(y)\nfrom an image\n192.0.2.1 db /context/Other /context/a\nb [httpd -f -p 8080 -h /www]\nlo\nnon-zero code: 3\n\
         invalid reference format\nCannot locate specified Dockerfile\n";
     ensure!(output == expected, "{output}");
+    with_upstream(&lab.namespace("n1"), resolver, |_| check_networks(&lab))?;
+    check_crash(&mut lab)?;
     lab.down()
+}
+
+/// The node has a web server and its resolver on loopback, and the client a web server.
+fn check_networks(lab: &Lab) -> Result<()> {
+    let (node, client) = (lab.namespace("n1"), lab.namespace("client"));
+    let outside = Family::V4
+        .of(&lab.underlay().client())
+        .context("an address")?;
+    let script = format!(
+        r#"
+        export DOCKER_BUILDKIT=0; mkdir www; echo answers >www/index.html
+        serve() {{ net=$1; shift; nsenter --net=/run/netns/$net busybox "$@" >/dev/null 2>&1 & servers="$servers $!"; }}
+        trap 'kill $servers' EXIT
+        serve {node} httpd -f -p 127.0.0.1:8200 -h www; serve {client} httpd -f -p 8200 -h www
+        listens() {{ ip netns exec $1 ss -Hltn | grep -q ":$2 "; }}
+        for i in $(seq 300); do listens {node} 8200 && listens {client} 8200 && break; sleep 0.1; done
+        build() {{ step=$1; shift; printf 'FROM web:1\nARG PATH\nRUN %s\n' "$step" | docker build "$@" - 2>&1; }}
+        get='get() {{ echo "=$1 $(wget -qO- $2:8200 2>/dev/null)"; }}; get loopback 127.0.0.1'
+        build "$get; get outside {outside}; nslookup -type=a a.test; echo =\$PATH \$NO_PROXY" --build-arg PATH=/bin:/x --build-arg NO_PROXY=a \
+            --build-arg B=1 | grep -o -e '^=.*' -e '192.0.2.7$' -e 'args .B. were not consumed'
+        build "$get" --network host | grep ^=
+        build '--network=host true' | grep -o 'has not asked'
+        "#
+    );
+    let output = run(lab, &script)?;
+    let expected = "args [B] were not consumed\n=loopback \n=outside answers\n192.0.2.7\n=/bin:/x a\n=loopback answers\nhas not asked\n";
+    ensure!(output == expected, "{output}");
+    let left = leftovers(lab)?;
+    ensure!(left.is_empty(), "{left}");
+    Ok(())
+}
+
+/// Kills netd during a step whose arguments are secret.
+fn check_crash(lab: &mut Lab) -> Result<()> {
+    let script = r#"
+        printf 'FROM web:1\nARG WORD\nRUN exec sleep 8%s\n' $$ >context/Dockerfile; tar -C context -cf context.tar .
+        secret=hidden$$; echo "url = http://localhost/build?buildargs=%7B%22WORD%22:%22$secret%22,%22http_proxy%22:%22$secret%22%7D" >request
+        curl -s --unix-socket n1.sock --data-binary @context.tar -K request >out 2>&1 &
+        for i in $(seq 300); do step=$(pgrep -xf "sleep 8$$") && break; sleep 0.1; done
+        grep -zc "=$secret" /proc/$step/environ
+        ps -eww -o args >processes; grep -c $secret processes || true"#;
+    let output = run(lab, script)?;
+    ensure!(output == "2\n0\n", "{output}");
+    let running = leftovers(lab)?;
+    for part in ["netns", "running", "overlay-containers", "cache/buildah"] {
+        ensure!(running.contains(part), "no {part} in {running}");
+    }
+    lab.kill("n1")?;
+    lab.start("n1")?;
+    let is_clean = || leftovers(lab).is_ok_and(|left| left.is_empty());
+    let cleaned = wait::until(
+        Duration::from_secs(20),
+        "the removal of the build",
+        is_clean,
+    );
+    cleaned.with_context(|| format!("{:?}", leftovers(lab)))
+}
+
+/// The namespaces, directories, bundles and containers that builds have on the node.
+fn leftovers(lab: &Lab) -> Result<String> {
+    let script = format!(
+        r#"cd "$(docker info -f '{{{{.DockerRootDir}}}}')/build"
+        ls -d /run/netns/{}.* running/* cache/buildah[0-9]*/config.json cache/storage/overlay-containers/*/ 2>/dev/null || true"#,
+        lab.namespace("n1")
+    );
+    run(lab, &script)
 }
 
 #[test]
@@ -135,7 +216,7 @@ $PATH {{"/data":{{}},"/inherited":{{}}}} 0
     lab.down()
 }
 
-fn check_refusals(lab: &integration::lab::Lab) -> Result<()> {
+fn check_refusals(lab: &Lab) -> Result<()> {
     for (line, refusal) in [
         (
             "RUN --security=insecure true",

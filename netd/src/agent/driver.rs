@@ -114,6 +114,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let this_node = server::ThisNode::new(handle);
     docker.serve(this_node.clone(), &others);
     discovery.serve(&this_node);
+    server::remove_interrupted_builds(&this_node);
     tokio::spawn(server::run_backups(this_node.clone()));
     tokio::spawn(server::record_interfaces(this_node.clone()));
     // Whichever way the sender goes, serving is over.

@@ -6,7 +6,7 @@ use api::{BuildLimits, BuildSpec};
 use super::Lowering;
 use super::container::add_hosts_and_limits;
 use crate::deployment::Build;
-use crate::problem::{Cause, Result};
+use crate::problem::Result;
 use crate::tree::Node;
 
 impl Lowering<'_> {
@@ -18,7 +18,7 @@ impl Lowering<'_> {
         if !context.starts_with('/') {
             return Err(node["context"].unsupported("the context", "clone or download it first"));
         }
-        if !["", "default", "host", "none"].contains(&node["network"].as_str()) {
+        if !["", "default", "bridge", "host", "none"].contains(&node["network"].as_str()) {
             return Err(node["network"].expected("network", "default, host or none"));
         }
         let platforms = node["platforms"].items();
@@ -35,13 +35,6 @@ impl Lowering<'_> {
         };
         let mut parsed = Container::default();
         add_hosts_and_limits(&mut parsed, node)?;
-        if !parsed.gateway_hosts.is_empty() {
-            let cause = Cause::unsupported(
-                "host-gateway",
-                "a build has the node's network: use 127.0.0.1",
-            );
-            return Err(node["extra_hosts"].problem(cause));
-        }
         let ulimits = parsed.ulimits.into_iter();
         let ulimits =
             ulimits.map(|(name, it)| (name, (it.soft.cast_signed(), it.hard.cast_signed())));
@@ -55,6 +48,8 @@ impl Lowering<'_> {
             pulls: node["pull"].is_true(),
             platform: platform.stated(),
             is_offline: node["network"].as_str() == "none",
+            has_host_network: node["network"].as_str() == "host",
+            gateway_hosts: parsed.gateway_hosts,
             hosts: parsed
                 .hosts
                 .into_iter()

@@ -87,6 +87,26 @@ fn names_and_labels_are_those_of_docker_stack() {
 }
 
 #[test]
+fn a_build_has_the_hosts_network_only_if_it_asks() {
+    for (keys, expected) in [
+        ("", (false, false, 0)),
+        ("network: default", (false, false, 0)),
+        ("network: host", (true, false, 0)),
+        ("network: none", (false, true, 0)),
+        ("extra_hosts: ['node:host-gateway']", (false, false, 1)),
+    ] {
+        let stack = deploy(&service(&format!("build: {{context: ., {keys}}}"))).unwrap();
+        let spec = &stack.services[0].build.as_ref().unwrap().spec;
+        let found = (
+            spec.has_host_network,
+            spec.is_offline,
+            spec.gateway_hosts.len(),
+        );
+        assert_eq!(found, expected, "{keys}");
+    }
+}
+
+#[test]
 fn a_name_with_dots_stays_an_alias() {
     let stack =
         deploy("services: {Api.v1: {build: .}, b: {image: x, links: ['Api.v1:old']}}").unwrap();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 use std::{env, fmt, mem};
 
@@ -121,6 +121,11 @@ impl Buildah {
         self.ask(&["push", "--quiet", id, &target]).await
     }
 
+    /// Removes the containers of all builds from the storage. Blocks.
+    pub(super) fn remove_containers(&self) -> Result<(), BuildError> {
+        succeeded(&self.command().as_std_mut().args(["rm", "--all"]).output()?)
+    }
+
     /// Runs the build. Its output shows the names of the base images in place of their `ids`.
     pub(super) async fn build(
         &self,
@@ -132,11 +137,9 @@ impl Buildah {
         let (reader, writer) = io::pipe()?;
         let mut command = self.command();
         command.arg("build").args(options);
-        command.args(
-            arguments
-                .iter()
-                .map(|(name, it)| format!("--build-arg={name}={it}")),
-        );
+        // All users can read a command line. buildah takes the value of a name from its environment.
+        command.args(arguments.keys().map(|name| format!("--build-arg={name}")));
+        command.envs(arguments);
         command.arg(format!(
             "--build-context={GENERATED}={}",
             self.work.join(GENERATED).display()
@@ -171,12 +174,7 @@ impl Buildah {
     }
 
     async fn ask(&self, arguments: &[&str]) -> Result<(), BuildError> {
-        let output = self.command().args(arguments).output().await?;
-        if output.status.success() {
-            return Ok(());
-        }
-        let text = String::from_utf8_lossy(&output.stderr);
-        Err(BuildError::Buildah(format!("buildah: {}", message(&text))))
+        succeeded(&self.command().args(arguments).output().await?)
     }
 
     fn command(&self) -> Command {
@@ -233,28 +231,37 @@ async fn forward(
     Ok(last)
 }
 
+fn succeeded(output: &Output) -> Result<(), BuildError> {
+    if output.status.success() {
+        return Ok(());
+    }
+    let text = String::from_utf8_lossy(&output.stderr);
+    Err(BuildError::Buildah(format!("buildah: {}", message(&text))))
+}
+
 fn message(text: &str) -> &str {
     text.trim().trim_start_matches("Error: ")
 }
 
-/// The options of `buildah build`.
+/// The options of `buildah build`, except those of `network`.
 pub(super) fn options(spec: &BuildSpec, runtime: &Path) -> Result<Vec<String>, BuildError> {
     // Only Docker's format has HEALTHCHECK, ONBUILD and SHELL. Raw sockets would see the host's traffic.
     let fixed = "--format=docker --pull=never --force-rm --identity-label=false --http-proxy=false --cap-drop=NET_RAW";
     let mut all: Vec<_> = fixed.split(' ').map(str::to_owned).collect();
     let mut add = |option: &str, value: &dyn fmt::Display| all.push(format!("--{option}={value}"));
     add("runtime", &runtime.display());
-    add("network", &if spec.is_offline { "none" } else { "host" });
     add("no-cache", &spec.skips_cache);
     // Without layers, all steps of a stage become one layer.
     add("layers", &!spec.squashes);
 
-    // These two options are lists with commas.
-    for (name, address) in &spec.hosts {
-        add(
-            "add-host",
-            &format_args!("{}:{address}", word("host", name)?),
-        );
+    // `--add-host` and `--ulimit` are lists with commas.
+    for name in spec
+        .hosts
+        .iter()
+        .map(|(name, _)| name)
+        .chain(&spec.gateway_hosts)
+    {
+        word("host", name)?;
     }
     let limits = &spec.limits;
     for (name, (soft, hard)) in &limits.ulimits {

@@ -51,6 +51,10 @@ enum Fault {
     Needs(String, Version),
     #[error("{0} needs BuildKit: use `docker buildx build --load`")]
     NeedsBuildKit(String),
+    #[error(
+        "--network=host is refused, since the build has not asked for the host's network: use `docker build --network host`"
+    )]
+    HostNetwork,
     #[error("{0}")]
     Context(#[from] io::Error),
 }

@@ -1,64 +1,22 @@
 //! Removes the mount points of `RUN --mount` from the image, as BuildKit does.
 //!
-//! buildah before 1.41 also deletes the files that the image has had at a target, so netd hides the targets from it. It gets
-//! netd as its OCI runtime instead, which notes the missing paths before a step and passes each command on to the real one.
+//! buildah before 1.41 also deletes the files that the image has had at a target, so netd hides the targets from it. The
+//! wrapper of the OCI runtime notes the missing paths before a step, and removes them after it.
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::symlink;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::{env, fs, io};
+use std::{fs, io};
 
 use images::Tree;
 use serde_json::Value;
 
 /// In a step, a directory with a link `root` to `/`, which buildah cannot follow.
 pub(super) const DETOUR_TARGET: &str = "/dev/.netd";
-/// Links in the directory of a build: to netd, and to the real runtime.
-const WRAPPER: &str = "netd-runtime";
-const RUNTIME: &str = "runtime";
 /// In the bundle, which is the runtime's working directory: the root, and the paths that it has lacked.
 const MISSING: &str = "missing.json";
 
-/// Returns the program to give to buildah as its runtime.
-pub(super) fn wrap(work: &Path, runtime: &Path) -> io::Result<PathBuf> {
-    let own = env::current_exe()?;
-    // An upgrade may have replaced the file.
-    symlink(
-        own.to_string_lossy().trim_end_matches(" (deleted)"),
-        work.join(WRAPPER),
-    )?;
-    symlink(runtime, work.join(RUNTIME))?;
-    Ok(work.join(WRAPPER))
-}
-
-/// Runs a command of the OCI runtime, if buildah has started this process as that.
-#[must_use]
-pub fn run_as_runtime() -> Option<io::Result<()>> {
-    let name = PathBuf::from(env::args_os().next()?);
-    name.ends_with(WRAPPER).then(|| {
-        let mut runtime = Command::new(fs::read_link(name.with_file_name(RUNTIME))?);
-        runtime.args(env::args_os().skip(1));
-        let is = |verb| env::args_os().any(|it| it == verb);
-        if is("delete") {
-            // First, so that no process of the step can still change a path.
-            let status = runtime.status()?;
-            return if status.success() {
-                remove()
-            } else {
-                Err(io::Error::other(status.to_string()))
-            };
-        }
-        if is("create") {
-            note()?;
-        }
-        Err(runtime.exec())
-    })
-}
-
-fn note() -> io::Result<()> {
-    let config: Value = serde_json::from_slice(&fs::read("config.json")?)?;
+/// `config` is the OCI configuration of the step.
+pub(super) fn note(config: &Value) -> io::Result<()> {
     let root = Path::new(config["root"]["path"].as_str().unwrap_or_default());
     let (tree, mut missing) = (Tree::open(root)?, BTreeSet::new());
     let mounts = config["mounts"].as_array().into_iter().flatten();
@@ -85,7 +43,7 @@ fn note() -> io::Result<()> {
     fs::write(MISSING, serde_json::to_vec(&(root, missing))?)
 }
 
-fn remove() -> io::Result<()> {
+pub(super) fn remove() -> io::Result<()> {
     let (root, missing): (PathBuf, Vec<PathBuf>) = serde_json::from_slice(&fs::read(MISSING)?)?;
     let tree = Tree::open(&root)?;
     // The step may have put a link on the way.

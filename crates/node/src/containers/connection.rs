@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use api::ContainerSpec;
 use model::spec::Process;
 use runtime::File;
 
-use super::network::{BRIDGE, SHORT, is_on_bridge};
+use super::network::{BRIDGE, Identity, SHORT, is_on_bridge};
 use super::{Container, Containers, Record, StartError};
 use crate::lifecycle::driver::{POLL, await_network};
 use crate::worker::etc::{host_files, hostname_file, hosts_file, node_address, resolver};
@@ -173,11 +174,23 @@ pub(super) async fn attached(
     container: &Container,
     record: &Record,
 ) -> Result<(), StartError> {
+    let (who, addresses) = (
+        record.identity(container.id),
+        addresses(containers, container),
+    );
+    has_network(containers, who, &record.spec, &addresses).await
+}
+
+/// The same for any user of a place, such as a build.
+pub(super) async fn has_network(
+    containers: &Containers,
+    who: Identity<'_>,
+    spec: &ContainerSpec,
+    addresses: &[IpAddr],
+) -> Result<(), StartError> {
     let shared = &containers.0;
-    let who = record.identity(container.id);
     let (namespace, name) = (shared.network.namespace(who), who.endpoint());
     let agent = shared.agent.get().ok_or(StartError::Stopped)?;
-    let addresses = addresses(containers, container);
     let is_connected = || {
         let state = agent.borrow().clone();
         if let Some(conflict) = name.as_ref().and_then(|name| state.conflicts.get(name)) {
@@ -189,8 +202,8 @@ pub(super) async fn attached(
         };
         let bridge = state.topology.as_ref().map(|it| &it.interfaces.bridge);
         let has_bridge = bridge.is_some_and(|it| it.contains_key(namespace.path()));
-        Ok(has_bridge == is_on_bridge(&record.spec)
-            && namespace.has_addresses(&addresses)?
+        Ok(has_bridge == is_on_bridge(spec)
+            && namespace.has_addresses(addresses)?
             && (task.gateway.is_empty() || namespace.has_default_route()))
     };
     if await_network(Some(agent.clone()), POLL, is_connected).await? {

@@ -400,7 +400,7 @@ impl ContainerSteps {
 }
 
 /// Waits until the data plane has released a container: its ports are free then.
-async fn released(containers: &Containers, namespace: &Namespace) {
+pub(super) async fn released(containers: &Containers, namespace: &Namespace) {
     let has = |state: &Arc<State>| {
         let topology = state.topology.as_ref();
         topology.is_some_and(|it| it.tasks.keys().any(|it| it.namespace == namespace.path()))

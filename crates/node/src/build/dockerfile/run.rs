@@ -11,6 +11,7 @@ use super::{Fault, Source};
 use crate::build::buildah::Version;
 use crate::build::context::{DETOUR, GENERATED};
 use crate::build::mount_points::DETOUR_TARGET;
+use crate::build::network::Network;
 
 /// The fields of `--mount`.
 type Mount = BTreeMap<String, String>;
@@ -21,12 +22,13 @@ impl Writer<'_> {
         for (name, value) in &instruction.flags {
             let value = scope.word(value)?;
             let form = format!("--{name}={value}");
-            match (name.as_str(), value.as_str(), self.build.spec.is_offline) {
+            match (name.as_str(), value.as_str(), self.build.network) {
                 ("mount", ..) => mounts.push(self.mount(&value, &mut read)?),
                 ("network", "default", _)
-                | ("network", "none", true)
-                | ("network", "host", false)
+                | ("network", "none", Network::None)
+                | ("network", "host", Network::Host)
                 | ("security", "sandbox", _) => {}
+                ("network", "host", _) => return Err(Fault::HostNetwork),
                 ("network", ..) => {
                     self.build.need(&form, Version(1, 31))?;
                     flags += &flag(name, &value);
@@ -44,6 +46,7 @@ impl Writer<'_> {
             );
         }
         let command = self.command(instruction)?;
+        self.out.has_run = true;
         self.line(&format!("RUN{flags} {command}"))
     }
 

@@ -1,6 +1,6 @@
 //! Writes the instructions for buildah, and follows the settings of each stage on the way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
 use api::BuildSpec;
@@ -12,7 +12,9 @@ use super::words::{Expander, Variables, literal};
 use super::{BadDockerfile, Dockerfile, Fault, Source, Stage};
 use crate::build::buildah::{DEFAULT_PATH, Version};
 use crate::build::context::{Context, EMPTY, GENERATED};
+use crate::build::network::Network;
 use crate::build::settings::Settings;
+use crate::build::wrapper::is_proxy;
 
 /// Maximum length of a line that buildah reads.
 const MAX_LINE: usize = 65_000;
@@ -30,8 +32,12 @@ pub(in crate::build) struct Base {
 #[derive(Debug, Default)]
 pub(in crate::build) struct Translation {
     pub(in crate::build) text: String,
-    /// The values of `--build-arg` that the text needs.
+    /// The values that the text cannot hold: a line feed, and platforms.
     pub(in crate::build) arguments: Variables,
+    /// The names of the request's arguments that the Dockerfile does not declare.
+    pub(in crate::build) unused: BTreeSet<String>,
+    /// Whether a step runs a command.
+    pub(in crate::build) has_run: bool,
     pub(in crate::build) settings: Settings,
     /// The number of layers that the result has from an image.
     pub(in crate::build) base_layers: usize,
@@ -40,6 +46,7 @@ pub(in crate::build) struct Translation {
 pub(in crate::build) struct Translator<'a> {
     pub(in crate::build) file: &'a Dockerfile,
     pub(in crate::build) spec: &'a BuildSpec,
+    pub(in crate::build) network: Network,
     pub(in crate::build) bases: &'a BTreeMap<String, Base>,
     pub(in crate::build) context: &'a Context,
     pub(in crate::build) version: Version,
@@ -72,11 +79,14 @@ impl Translator<'_> {
     /// Also writes the files that the text refers to.
     pub(in crate::build) fn translate(&self) -> Result<Translation, BadDockerfile> {
         let (mut out, mut states) = (Translation::default(), Vec::<State>::new());
-        // buildah warns of those that no stage declares.
-        out.arguments.clone_from(&self.spec.arguments);
-        out.arguments.retain(|name, _| {
-            !self.file.global.contains_key(name) || name.to_lowercase().ends_with("_proxy")
-        });
+        let is_unused = |name: &&String| !self.file.global.contains_key(*name) && !is_proxy(name);
+        out.unused = self
+            .spec
+            .arguments
+            .keys()
+            .filter(is_unused)
+            .cloned()
+            .collect();
         for (index, stage) in self.file.stages.iter().enumerate() {
             let state = match &stage.base {
                 Source::Stage(base) => states[*base].clone(),
@@ -295,17 +305,25 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// The values are written into the text: on buildah's command line all users could read them, and in its environment names
+    /// such as `PATH` would affect buildah itself.
     fn arguments(&mut self, declared: Variables) -> Result<(), Fault> {
         for (name, value) in declared {
-            if self.build.spec.arguments.contains_key(&name) {
-                self.out.arguments.insert(name.clone(), value.clone());
-                self.line(&format!("ARG {name}"))?;
-            } else if ["BUILDPLATFORM", "TARGETPLATFORM"].contains(&name.as_str()) {
-                // buildah 1.37 refuses a value, and has its own.
+            let is_given = self.build.spec.arguments.contains_key(&name);
+            self.out.unused.remove(&name);
+            if ["BUILDPLATFORM", "TARGETPLATFORM"].contains(&name.as_str()) {
+                // buildah 1.37 refuses a value here, and has its own.
+                self.out
+                    .arguments
+                    .extend(is_given.then(|| (name.clone(), value.clone())));
                 self.line(&format!("ARG {name}"))?;
             } else {
                 let value = self.value(&value)?;
                 self.line(&format!("ARG {name}={value}"))?;
+                if is_proxy(&name) {
+                    // Only this form makes a proxy part of the cache's keys.
+                    self.line(&format!("ARG {name}"))?;
+                }
             }
             self.state.arguments.insert(name, value);
         }
