@@ -181,6 +181,14 @@ impl Assignment {
         uses.all(|it| it.may_start)
     }
 
+    /// Whether the cluster gives no rights to a client certificate without a role; `None` if no leader has sent the assignment.
+    #[must_use]
+    pub fn requires_certificate_roles(&self) -> Option<bool> {
+        self.all::<Node>().next()?;
+        let edge = self.get::<Edge>(Edge::ID);
+        Some(edge.is_some_and(|edge| edge.requires_certificate_roles))
+    }
+
     /// The node's part of the edge.
     #[must_use]
     pub fn edge(&self) -> edge::Edge {

@@ -120,36 +120,84 @@ impl TlsServer {
     }
 
     /// Answers until the process ends, each client by the role in its certificate. `all` has the routes of [`AccessRole::ALL`].
-    pub async fn serve(self, all: [Router; AccessRole::ALL.len()]) {
-        let unknown = Router::new().fallback(async || {
-            let message = "the client's certificate names no known role: its OU has to be \
-                netd:discover, netd:read, netd:operate or netd:admin";
-            Error::new(StatusCode::FORBIDDEN, message)
-        });
+    /// `is_role_required` is asked for each request, so that a change also holds for open connections.
+    pub async fn serve(
+        self,
+        all: [Router; AccessRole::ALL.len()],
+        is_role_required: impl Fn() -> bool + Send + Sync + 'static,
+    ) {
+        let routes_for =
+            Arc::new(
+                move |stated: StatedRole| match stated.grant(is_role_required()) {
+                    Ok(role) => all[role as usize].clone(),
+                    Err(message) => Router::new()
+                        .fallback(async move || Error::new(StatusCode::FORBIDDEN, message)),
+                },
+            );
         let routes = |stream: &mut TlsStream<TcpStream>, _| {
             let chain = stream.get_ref().1.peer_certificates();
             let certificate = chain.and_then(<[_]>::first);
-            let role = certificate.and_then(|it| role(it));
-            let routes = role.map_or(&unknown, |role| &all[role as usize]).clone();
-            let caller = certificate.and_then(|it| caller(it)).unwrap_or_default();
-            service_fn(move |request| caller.clone().scope(routes.clone().oneshot(request)))
+            let stated = certificate.map_or(StatedRole::Unknown, |certificate| {
+                StatedRole::of(certificate)
+            });
+            let caller = certificate
+                .and_then(|certificate| caller(certificate))
+                .unwrap_or_default();
+            let routes_for = routes_for.clone();
+            service_fn(move |request| caller.clone().scope(routes_for(stated).oneshot(request)))
         };
         crate::serve_each(self, routes, std::future::pending()).await;
     }
 }
 
-/// The least role that an organizational unit names as `netd:ROLE`; `admin` without one. A misspelt role gives `None`.
-fn role(certificate: &[u8]) -> Option<AccessRole> {
-    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
-    let mut role = AccessRole::Admin;
-    for unit in certificate.subject().iter_organizational_unit() {
-        // Not `as_str`, which fails for the 16-bit encodings that some CAs use.
-        let text = String::from_utf8_lossy(unit.as_slice()).replace('\0', "");
-        if let Some(word) = text.trim().to_lowercase().strip_prefix("netd:") {
-            role = role.min(word.parse().ok()?);
+/// The role that the organizational units of a certificate name as `netd:ROLE`.
+#[derive(Clone, Copy, Debug)]
+enum StatedRole {
+    Absent,
+    /// The least of those that it names.
+    Known(AccessRole),
+    /// One is misspelt, or the certificate cannot be read.
+    Unknown,
+}
+
+impl StatedRole {
+    fn of(certificate: &[u8]) -> Self {
+        let Ok((_, certificate)) = X509Certificate::from_der(certificate) else {
+            return Self::Unknown;
+        };
+        let mut roles = Vec::<AccessRole>::new();
+        for unit in certificate.subject().iter_organizational_unit() {
+            // Not `as_str`, which fails for the 16-bit encodings that some CAs use.
+            let text = String::from_utf8_lossy(unit.as_slice()).replace('\0', "");
+            match text
+                .trim()
+                .to_lowercase()
+                .strip_prefix("netd:")
+                .map(str::parse)
+            {
+                Some(Ok(role)) => roles.push(role),
+                Some(Err(_)) => return Self::Unknown,
+                None => {}
+            }
+        }
+        roles.into_iter().min().map_or(Self::Absent, Self::Known)
+    }
+
+    /// The client's role, or the reason why it has none.
+    const fn grant(self, is_role_required: bool) -> Result<AccessRole, &'static str> {
+        match self {
+            Self::Known(role) => Ok(role),
+            Self::Absent if !is_role_required => Ok(AccessRole::Admin),
+            Self::Absent => Err(
+                "the client's certificate names no role, and so has no rights: issue one whose OU is \
+                netd:discover, netd:read, netd:operate or netd:admin",
+            ),
+            Self::Unknown => Err(
+                "the client's certificate names no known role: its OU has to be \
+                netd:discover, netd:read, netd:operate or netd:admin",
+            ),
         }
     }
-    Some(role)
 }
 
 fn caller(certificate: &[u8]) -> Option<Caller> {
@@ -299,19 +347,23 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_has_all_rights_unless_it_names_a_role() {
-        for (unit, expected) in [
-            ("operations", Some(AccessRole::Admin)),
-            ("read", Some(AccessRole::Admin)),
-            ("netd:read", Some(AccessRole::Read)),
-            ("NETD:Discover", Some(AccessRole::Discover)),
-            ("netd:reader", None),
+    fn a_certificate_without_a_role_has_no_rights_where_roles_are_required() {
+        use AccessRole::{Admin, Discover, Read};
+        for (unit, if_required, otherwise) in [
+            ("operations", None, Some(Admin)),
+            ("read", None, Some(Admin)),
+            ("netd:admin", Some(Admin), Some(Admin)),
+            ("netd:read", Some(Read), Some(Read)),
+            ("NETD:Discover", Some(Discover), Some(Discover)),
+            ("netd:reader", None, None),
         ] {
             let mut params = CertificateParams::new(Vec::new()).unwrap();
             let kind = rcgen::DnType::OrganizationalUnitName;
             params.distinguished_name.push(kind, unit);
             let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-            assert_eq!(role(certificate.der()), expected, "{unit}");
+            let stated = StatedRole::of(certificate.der());
+            let granted = [true, false].map(|is_required| stated.grant(is_required).ok());
+            assert_eq!(granted, [if_required, otherwise], "{unit}");
         }
     }
 
@@ -334,7 +386,7 @@ mod tests {
         let server = TlsServer::bind(address, directory.path()).await.unwrap();
         let address = server.address();
         let routes = Router::new().route("/_ping", get(async || "OK"));
-        tokio::spawn(server.serve(AccessRole::ALL.map(|_| routes.clone())));
+        tokio::spawn(server.serve(AccessRole::ALL.map(|_| routes.clone()), || false));
 
         let ask = async |certificate: Option<(&str, &str)>| {
             let mut roots = RootCertStore::empty();

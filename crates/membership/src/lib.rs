@@ -114,6 +114,8 @@ pub struct MembershipStatus {
     pub problem: String,
     /// End of the validity of its certificate; `None` while its files cannot be used.
     pub certificate_expiry: Option<control::Time>,
+    /// Whether a client certificate without a role has no rights, as managers have said last.
+    pub requires_certificate_roles: bool,
 }
 
 /// Handles that [`start`] returns.

@@ -241,6 +241,7 @@ impl MemberTask {
             is_removed: *self.received.is_removed.borrow(),
             problem: self.problem(),
             certificate_expiry: Some(self.node.credentials.certificate().until),
+            requires_certificate_roles: self.node.record.requires_certificate_roles,
         };
         self.context.status.send_if_modified(|known| {
             let is_new = known.as_ref() != Some(&status);
@@ -261,9 +262,15 @@ impl MemberTask {
         }
     }
 
-    /// Takes the node's name and role from a new assignment.
+    /// Takes the node's name and role, and the setting for client certificates, from a new assignment.
     fn handle_assignment(&mut self) {
         let assignment = self.received.assignment.borrow_and_update().clone();
+        if let Some(is_required) = assignment.requires_certificate_roles()
+            && is_required != self.node.record.requires_certificate_roles
+        {
+            self.node.record.requires_certificate_roles = is_required;
+            self.save_record();
+        }
         let own = assignment.all::<Node>().next();
         if let Some(node) = own {
             self.take_name(&node.description.hostname);

@@ -185,5 +185,6 @@ fn stand_by(context: &NodeContext, dir: &StateDir, problem: &MembershipError) {
         is_removed: false,
         problem: problem.to_string(),
         certificate_expiry: None,
+        requires_certificate_roles: record.requires_certificate_roles,
     }));
 }

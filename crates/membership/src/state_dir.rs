@@ -51,6 +51,9 @@ pub(super) struct NodeRecord {
     /// Encrypted networks: a node that starts sends none of their packets in plain text.
     #[serde(default)]
     pub(super) encryption: Encryption,
+    /// The cluster's setting for client certificates, which also holds while no manager answers.
+    #[serde(default)]
+    pub(super) requires_certificate_roles: bool,
 }
 
 /// Settings of gossip as managers send them. The keys have a file of their own.
@@ -117,6 +120,7 @@ impl NodeRecord {
             gossip: None,
             renamed: None,
             encryption: Encryption::default(),
+            requires_certificate_roles: true,
         }
     }
 }

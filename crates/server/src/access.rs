@@ -28,7 +28,7 @@ use axum::http::StatusCode;
 
 pub use self::ui::serve_ui;
 pub use bounded::{Bounded, Connection};
-pub use gate::Gate;
+pub use gate::{Gate, Transport};
 pub use listener::serve_tokens;
 pub use metrics::serve_metrics;
 pub use nodes::{serve_nodes, serve_tasks};

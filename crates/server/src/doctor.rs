@@ -51,6 +51,7 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
         .chain(store)
         .chain([containers])
         .chain(builds)
+        .chain(crate::certificates::check(agent))
         .chain(stuck_volumes(agent))
         .chain(contested_volumes(agent))
         .chain(upkeep(agent))

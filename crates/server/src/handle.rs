@@ -56,6 +56,8 @@ pub struct Parts {
     pub host: api::Host,
     /// The ports that this daemon listens on for programs outside, each with its setting.
     pub listeners: Vec<(u16, model::Protocol, &'static str)>,
+    /// Whether it has a listener for clients with certificates.
+    pub accepts_certificates: bool,
     /// The daemon's runtime, for work that must not block the thread of a socket.
     pub runtime: tokio::runtime::Handle,
 }

@@ -9,6 +9,7 @@ pub mod access;
 mod audit;
 mod backup;
 mod build;
+mod certificates;
 mod digest;
 pub mod discovery;
 mod dns;
@@ -56,6 +57,7 @@ mod vip;
 mod volume;
 
 pub use build::remove_interrupted_builds;
+pub use certificates::requires_certificate_roles;
 pub use docker_cluster::{Strategy, cluster_router};
 pub use handle::{Handle, Parts};
 pub use managed::address::interfaces::record_interfaces;

@@ -13,14 +13,14 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 use super::run_in;
 
-/// Shell functions. `n1` and `n2` run a command on a node, `with TOKEN` one that asks the manager over TCP, and
+/// Shell functions. `n1` and `n2` run a command on a node, `with TOKEN` one that asks the manager over TCP on its loopback, and
 /// `fails TEXT` one that has to fail with this text.
 const PRELUDE: &str = r#"
     n1() { ip netns exec ${CLIENT%client}n1 "$@"; }
     n2() { ip netns exec ${CLIENT%client}n2 "$@"; }
     with() {
         token=$(cat $1.token); shift
-        ip netns exec $CLIENT env NETD_HOST=http://$NODE:2380 NETD_TOKEN=$token DOCKER_HOST=tcp://$NODE:2380 \
+        n1 env NETD_HOST=http://127.0.0.1:2380 NETD_TOKEN=$token DOCKER_HOST=tcp://127.0.0.1:2380 \
             DOCKER_CONFIG=$PWD/$token sh -c 'mkdir -p $DOCKER_CONFIG
             echo "{\"HttpHeaders\": {\"Authorization\": \"Bearer $NETD_TOKEN\"}}" >$DOCKER_CONFIG/config.json; exec "$@"' - "$@"
     }
@@ -74,17 +74,25 @@ fn tokens_and_certificates_give_their_roles_and_no_more() -> Result<()> {
         return Ok(());
     }
     let directory = tempfile::tempdir()?;
-    write_certificates(directory.path(), &["netd:discover", "netd:reader"])?;
+    write_certificates(
+        directory.path(),
+        &["netd:admin", "netd:discover", "netd:reader"],
+    )?;
     let certificates = directory.path().display();
     let manager = format!(
-        "--api-address 0.0.0.0:2380 --docker-address 127.0.0.1:2376 --docker-cluster-address 127.0.0.1:3376 \
-         --docker-certificates {certificates}"
+        "--api-address 127.0.0.1:2380 --docker-address 127.0.0.1:2376 --docker-cluster-address 127.0.0.1:3376 \
+         --docker-certificates {certificates} --catalog-address 0.0.0.0:8500 --health-address 0.0.0.0:8501 \
+         --metrics-address 0.0.0.0:9323"
     );
-    let mut lab = pair("roles", [&manager, "--api-address 127.0.0.1:2380"])?;
+    let worker = format!(
+        "--api-address 127.0.0.1:2380 --docker-address 127.0.0.1:2376 --docker-certificates {certificates}"
+    );
+    let mut lab = pair("roles", [&manager, &worker])?;
     run(&lab, answers::OBJECTS)?;
     answers::check(&lab)?;
     run(&lab, OPERATING)?;
     run(&lab, &format!("cd {certificates}\n{CERTIFICATES}"))?;
+    run(&lab, CLEAR_TEXT)?;
     run(&lab, TOKENS)?;
 
     lab.kill("n1")?;
@@ -95,6 +103,12 @@ fn tokens_and_certificates_give_their_roles_and_no_more() -> Result<()> {
         end=$(($(date +%s) + 3)); while test $(date +%s) -lt $end; do ask 200 operate; done; ask 200 operate
         "#;
     run(&lab, script)?;
+
+    // The worker remembers the setting for certificates without a manager.
+    lab.kill("n2")?;
+    lab.start("n2")?;
+    let script = "n2 docker --tlsverify --tlscacert ca.pem --tlscert cert.pem --tlskey key.pem -H tcp://localhost:2376 ps";
+    run(&lab, &format!("cd {certificates}\n{script}"))?;
     lab.down()
 }
 
@@ -125,23 +139,39 @@ const OPERATING: &str = r#"
     "#;
 
 const CERTIFICATES: &str = r#"
-    as() { unit=$1; shift; n1 docker --tlsverify --tlscacert ca.pem --tlscert $unit.pem --tlskey key.pem -H tcp://localhost:$port "$@"; }
+    as() { unit=$1; shift; $node docker --tlsverify --tlscacert ca.pem --tlscert $unit.pem --tlskey key.pem -H tcp://localhost:$port "$@"; }
+    node=n1
     for port in 2376 3376; do
-        as cert container inspect x | grep -q spec-env
+        fails 'names no role' as cert ps
+        as netd:admin container inspect x | grep -q spec-env
         as netd:discover container inspect x >answer; grep -q '"Running": true' answer; not grep spec- answer
         as netd:discover ps --no-trunc >answer; grep -q web:1 answer; not grep spec- answer
         fails 'needs the role read' as netd:discover logs x
         fails 'needs the role admin' as netd:discover exec x true
         fails 'names no known role' as netd:reader ps
     done
+    node=n2 port=2376; fails 'names no role' as cert ps
+    netctl cluster update --require-certificate-roles=false; soon as cert ps
+    node=n1; soon as cert exec x true
+    netctl doctor | grep -q 'cluster update --require-certificate-roles'
+    netctl cluster update --require-certificate-roles; fails 'names no role' as cert ps
+    node=n2; soon fails 'names no role' as cert ps
+    netctl cluster update --require-certificate-roles=false; soon as cert ps
+    "#;
+
+const CLEAR_TEXT: &str = r#"
+    outside() { ip netns exec $CLIENT curl -s -m 20 -H "Authorization: Bearer $(cat $1.token)" $NODE:$2; }
+    for place in 8500/v1/catalog/services 8501/ports/8080 9323/metrics; do outside read $place | grep -q 'has no TLS'; done
+    outside discover 8500/v1/catalog/services | grep -q '^{'
+    outside discover 9323/metrics | grep -q 'role metrics'
+    fails 'NETD_TOKEN is not sent' with admin $netctl --host http://$NODE:2380 service ls
     "#;
 
 const TOKENS: &str = r#"
-    grep -q 'in clear text' n1*.log; not grep -q 'in clear text' n2*.log
     test "$(netctl token ls --format '{{.Name}}={{.Role}}' | xargs)" = 'admin=admin discover=discover operate=operate read=read'
     fails 'already exists\|conflicts' netctl token create read --role admin
     fails 'lifetime' netctl token create never --role read --expires 0
-    status 401 n1 curl 127.0.0.1:2380/_ping
+    status 401 n1 curl 127.0.0.1:8500/v1/catalog/services
 
     worker=127.0.0.1:2380/netd/v1
     status 200 n2 curl $worker/containers; status 403 n2 curl $worker/flows

@@ -230,6 +230,9 @@ pub(crate) struct Common {
     /// Rebalance services once a node has been ready for five minutes; see `netctl service rebalance`
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     rebalance: Option<bool>,
+    /// Refuse client certificates that name no role; otherwise they have the role admin [default: true in a new cluster]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    require_certificate_roles: Option<bool>,
     /// Store in which managers register their addresses for `netctl cluster join URL`; '' for none
     ///
     /// SCHEME://HOST[:PORT],.../PREFIX, where SCHEME is consul, consul+https, etcd, etcd+https or zk. The store holds
@@ -266,6 +269,7 @@ impl Common {
             auto_encryption: (self.encrypted == Some(Encrypted::Auto)).then_some(true),
             routed: self.routed,
             rebalance: self.rebalance,
+            requires_certificate_roles: self.require_certificate_roles,
             discovery: self.discovery,
             ..ClusterSpec::default()
         }

@@ -37,6 +37,7 @@ impl Shown for Membership {
                     auto_encryption: None,
                     routed: None,
                     rebalance: None,
+                    requires_certificate_roles: None,
                     heartbeat_ms: None,
                     discovery: None,
                 },
@@ -135,6 +136,10 @@ pub(crate) fn describe(membership: &Membership) -> Vec<String> {
             format!(
                 "Certificates:\tvalid for {}",
                 cell::span(Duration::from_secs(validity))
+            ),
+            format!(
+                "Roles required:\t{}",
+                cell::flag(spec.requires_certificate_roles.unwrap_or_default())
             ),
         ]);
         lines.extend(

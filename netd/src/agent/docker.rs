@@ -14,8 +14,8 @@ use tracing::{info, warn};
 use crate::config::{Config, DockerCluster};
 use crate::sockets::{self, Sockets};
 use membership::OtherNodes;
-use server::access::{guard, restrict, serve_nodes, serve_tasks, serve_tokens};
-use server::{Server, Strategy, ThisNode, cluster_router};
+use server::access::{Transport, guard, restrict, serve_nodes, serve_tasks, serve_tokens};
+use server::{Server, Strategy, ThisNode, cluster_router, requires_certificate_roles};
 
 const LISTEN: &str = "listen for Docker's clients";
 
@@ -74,21 +74,37 @@ impl Listeners {
         })
     }
 
+    /// Whether a listener is for clients with certificates.
+    pub(super) const fn accepts_certificates(&self) -> bool {
+        self.node.remote.is_some() || self.cluster.remote.is_some()
+    }
+
     /// Answers, by the local API that `here` asks, until this process ends.
     pub(super) fn serve(self, here: ThisNode, others: &OtherNodes) {
         tokio::spawn(serve_nodes(here.clone()));
         tokio::spawn(serve_tasks(here.clone()));
         if let Some((address, listener)) = self.tokens {
             match listener {
-                TokenListener::Plain(it) => tokio::spawn(serve_tokens(it, address, here.clone())),
-                TokenListener::Tls(it) => tokio::spawn(serve_tokens(it, address, here.clone())),
+                TokenListener::Plain(listener) => tokio::spawn(serve_tokens(
+                    listener,
+                    address,
+                    Transport::Plain,
+                    here.clone(),
+                )),
+                TokenListener::Tls(listener) => tokio::spawn(serve_tokens(
+                    listener,
+                    address,
+                    Transport::Tls,
+                    here.clone(),
+                )),
             };
         }
+        let node = here.clone();
         let here: SharedApi = Arc::new(here);
         let short = self.node.socket.as_ref().map(|_| Routes::new(here.clone()));
         self.node
-            .serve(short, |role| router(restrict(here.clone(), role)));
-        self.cluster.serve(None, |role| {
+            .serve(&node, short, |role| router(restrict(here.clone(), role)));
+        self.cluster.serve(&node, None, |role| {
             let others = others.clone();
             let reach = move |node: &str| {
                 let (others, node) = (others.clone(), node.to_owned());
@@ -114,7 +130,7 @@ async fn token_listener(config: &Config) -> Result<Option<(SocketAddr, TokenList
     let listener = TcpListener::bind(address).await;
     let listener = listener.with_context(|| format!("listen on {address}"))?;
     if !address.ip().to_canonical().is_loopback() {
-        warn!(%address, "tokens and answers cross the network in clear text: set api_tls");
+        warn!(%address, "api_address answers in clear text, and so accepts only the roles discover and metrics: set api_tls");
     }
     Ok(Some((address, TokenListener::Plain(listener))))
 }
@@ -147,13 +163,14 @@ impl Endpoints {
         Ok(Self { socket, remote })
     }
 
-    fn serve(self, short: Option<Routes>, routes: impl Fn(AccessRole) -> Router) {
+    fn serve(self, node: &ThisNode, short: Option<Routes>, routes: impl Fn(AccessRole) -> Router) {
         if let Some(socket) = self.socket {
             tokio::spawn(socket.serve_docker(routes(AccessRole::Admin), short));
         }
         if let Some(remote) = self.remote {
             let routes = AccessRole::ALL.map(|role| guard(routes(role), role));
-            tokio::spawn(remote.serve(routes));
+            let node = node.clone();
+            tokio::spawn(remote.serve(routes, move || requires_certificate_roles(&node)));
         }
     }
 }

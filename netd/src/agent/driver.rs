@@ -109,6 +109,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         containers,
         host,
         listeners,
+        accepts_certificates: docker.accepts_certificates(),
         runtime: tokio::runtime::Handle::current(),
     });
     let this_node = server::ThisNode::new(handle);

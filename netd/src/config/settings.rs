@@ -104,7 +104,8 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("docker_cluster_strategy", Text, "STRATEGY").default("spread")
         .help("Placement of containers created through the cluster-wide Docker API: spread, binpack or random"),
     setting("api_address", Text, "ADDRESS:PORT")
-        .help("TCP address of netd's and Docker's API for clients with a token [default: none]"),
+        .help("TCP address of netd's and Docker's API for clients with a token; roles above discover need --api-tls \
+               unless on loopback [default: none]"),
     setting("api_tls", Text, "DIRECTORY")
         .help("Directory with cert.pem and key.pem, for TLS at --api-address [default: none]"),
     setting("catalog_address", Text, "ADDRESS:PORT")

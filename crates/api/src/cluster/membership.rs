@@ -107,6 +107,9 @@ pub struct ClusterSpec {
     /// Whether services are rebalanced when a node has become ready; `false` is left out of answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<bool>,
+    /// Whether a client certificate without a role has no rights; `true` by default, and `false` is left out of answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requires_certificate_roles: Option<bool>,
     /// Milliseconds between two heartbeats of a node. The default of 5,000 is left out of answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub heartbeat_ms: Option<u64>,

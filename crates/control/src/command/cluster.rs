@@ -6,7 +6,7 @@ use formats::Format;
 use model::NetworkName;
 use model::spec::{ClusterSpec, Labels, NetworkSpec, Role, parse_name};
 
-use super::edge::set_routed;
+use super::edge::copy_settings;
 use super::network::check_decryption;
 use super::{CommandError, check_version, create_network};
 use crate::allocator::Allocator;
@@ -32,7 +32,7 @@ pub fn create_cluster(
     }
     let pools: Vec<_> = cluster.spec.pools.iter().map(ToString::to_string).collect();
     draft.raise(first.description.newest_format().min(Format::NEWEST));
-    set_routed(draft, cluster.spec.routed)?;
+    copy_settings(draft, &cluster.spec)?;
     draft.put(cluster);
     draft.put(first);
     crate::restrictions::firewall::begin(draft);
@@ -84,7 +84,7 @@ pub fn update_cluster(
         (false, true) => check_tunnel_ports(draft)?,
         (true, true) | (false, false) => {}
     }
-    set_routed(draft, spec.routed)?;
+    copy_settings(draft, &spec)?;
     let key = draft.new_unlock_key();
     draft.change(cluster.id, |cluster: &mut Cluster| {
         let unlock = &mut cluster.trust.unlock;
@@ -203,6 +203,32 @@ mod tests {
         let refusal = world.refusal(update);
         let text = "update out of sequence".to_owned();
         assert_eq!(refusal, (CommandErrorKind::OutOfSequence, text));
+    }
+
+    #[test]
+    fn nodes_learn_whether_certificates_need_a_role() {
+        let mut world = World::with_nodes(1);
+        let is_required = |world: &World| {
+            crate::Assignment::of(&world.state, model::Id::new(1)).requires_certificate_roles()
+        };
+        assert_eq!(is_required(&world), Some(false));
+        world.decide(|draft| draft.raise(Format::NEWEST));
+        for requires_certificate_roles in [true, false] {
+            let cluster = world.state.cluster().unwrap().clone();
+            let spec = ClusterSpec {
+                requires_certificate_roles,
+                ..cluster.spec.clone()
+            };
+            world
+                .ask(|draft| update_cluster(draft, cluster.meta.version, spec))
+                .unwrap();
+            assert_eq!(is_required(&world), Some(requires_certificate_roles));
+        }
+        // A node that was removed gets an empty assignment, which must not lift the restriction.
+        assert_eq!(
+            crate::Assignment::default().requires_certificate_roles(),
+            None
+        );
     }
 
     #[test]

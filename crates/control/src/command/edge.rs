@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ipnetwork::IpNetwork;
 use model::Id;
+use model::spec::ClusterSpec;
 
 use super::{BadEdge, CommandError};
 use crate::draft::Draft;
@@ -142,13 +143,16 @@ pub fn unblock(draft: &mut Draft, prefix: IpNetwork) -> Result<(), CommandError>
     })
 }
 
-/// Passes the cluster's setting on to the nodes.
-pub(super) fn set_routed(draft: &mut Draft, routed: bool) -> Result<(), CommandError> {
-    if draft.get::<Edge>(Edge::ID).is_some_and(|it| it.routed) == routed {
+/// Passes the cluster's settings on to the nodes.
+pub(super) fn copy_settings(draft: &mut Draft, spec: &ClusterSpec) -> Result<(), CommandError> {
+    let wanted = (spec.routed, spec.requires_certificate_roles);
+    let edge = draft.get::<Edge>(Edge::ID);
+    let copied = edge.map(|edge| (edge.routed, edge.requires_certificate_roles));
+    if copied.unwrap_or_default() == wanted {
         return Ok(());
     }
     change(draft, |edge| {
-        edge.routed = routed;
+        (edge.routed, edge.requires_certificate_roles) = wanted;
         Ok(())
     })
 }

@@ -26,6 +26,9 @@ pub struct Edge {
     /// The ports that bypass the host's firewall.
     #[serde(default)]
     pub bypasses: model::firewall::Bypasses,
+    /// A copy of the cluster's setting, too.
+    #[serde(default)]
+    pub requires_certificate_roles: bool,
 }
 
 impl Edge {
@@ -40,6 +43,7 @@ impl Edge {
             blocks: BTreeMap::new(),
             routed: false,
             bypasses: model::firewall::Bypasses::All,
+            requires_certificate_roles: false,
         }
     }
 }

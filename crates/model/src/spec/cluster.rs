@@ -53,6 +53,9 @@ pub struct ClusterSpec {
     /// before format 10, until a command states it.
     #[serde(default)]
     pub auto_encryption: Option<bool>,
+    /// Whether a client certificate without a role has no rights. Otherwise it has all, as before format 10.
+    #[serde(default)]
+    pub requires_certificate_roles: bool,
 }
 
 impl Default for ClusterSpec {
@@ -82,6 +85,7 @@ impl Default for ClusterSpec {
             routed: false,
             rebalance: false,
             auto_encryption: None,
+            requires_certificate_roles: false,
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The role of a request over TCP, from its token.
+//! The role of a request over TCP, from its token. Every listener with tokens has a gate, which also keeps the roles above
+//! `discover` off networks without TLS.
 
 mod cache;
 #[cfg(test)]
@@ -23,12 +24,22 @@ use cache::Cache;
 pub struct Gate {
     tokens: Arc<Cache>,
     is_on_loopback: bool,
+    transport: Transport,
+}
+
+/// The protection of a listener's connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Transport {
+    /// Tokens and answers are clear text.
+    Plain,
+    /// They are encrypted.
+    Tls,
 }
 
 impl Gate {
     /// A gate for the listener at `local`. Needs a tokio runtime.
     #[must_use]
-    pub fn new(node: &ThisNode, local: SocketAddr) -> Self {
+    pub fn new(node: &ThisNode, local: SocketAddr, transport: Transport) -> Self {
         let (node, own) = (node.clone(), node.clone());
         let alone =
             Box::new(move |secret: &TokenSecret| crate::managed::token::check_alone(&own, secret));
@@ -47,6 +58,7 @@ impl Gate {
         Self {
             tokens,
             is_on_loopback: local.ip().to_canonical().is_loopback(),
+            transport,
         }
     }
 
@@ -54,7 +66,8 @@ impl Gate {
     /// without one gets `discover`.
     ///
     /// # Errors
-    /// 401 for a missing or invalid token; 403 for the role `metrics`; 429 or 503 if a token that is new here cannot be checked now.
+    /// 401 for a missing or invalid token; 403 for the role `metrics`, and for a role above `discover` in clear text; 429 or
+    /// 503 if a token that is new here cannot be checked now.
     pub async fn admit(&self, headers: &HeaderMap, uri: &Uri) -> Result<AccessRole, ClientError> {
         let (role, _) = self.identify(headers, uri).await?;
         Grant::Role(role)
@@ -74,9 +87,7 @@ impl Gate {
         let message = match (self.is_on_loopback, is_host_fixed(headers)) {
             (true, true) => return Ok((AccessRole::Discover, Caller::Unknown)),
             (true, false) => "a request without a token has to be for localhost or an IP address",
-            (false, _) => {
-                "a token with the role discover or a higher one is needed: see `netctl token create`"
-            }
+            (false, _) => "a token is needed: see `netctl token create`",
         };
         Err(refusal(StatusCode::UNAUTHORIZED, message))
     }
@@ -86,7 +97,23 @@ impl Gate {
         secret: &TokenSecret,
     ) -> Result<(AccessRole, Caller), ClientError> {
         let token = self.tokens.token(secret).await?;
+        if token.role > self.highest_role() {
+            let message = format!(
+                "the token {0} is refused: this listener has no TLS, and so accepts only the roles discover and metrics \
+                 from a network. The token was sent in clear text: revoke it with `netctl token rm {0}`",
+                token.name
+            );
+            return Err(refusal(StatusCode::FORBIDDEN, message));
+        }
         Ok((token.role, Caller::Token(token.name.into())))
+    }
+
+    /// Anyone on the path can copy a token in clear text, so such a token must neither read specifications nor change anything.
+    const fn highest_role(&self) -> AccessRole {
+        match (self.transport, self.is_on_loopback) {
+            (Transport::Plain, false) => AccessRole::Discover,
+            (Transport::Plain, true) | (Transport::Tls, _) => AccessRole::Admin,
+        }
     }
 
     /// Returns when the token of a request has expired or is revoked; never for a request without one.

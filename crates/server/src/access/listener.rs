@@ -18,7 +18,7 @@ use tower::{ServiceExt as _, service_fn};
 
 use super::gate::secret;
 use super::routes::router;
-use super::{Bounded, Gate};
+use super::{Bounded, Gate, Transport};
 use crate::ThisNode;
 
 pub(super) const MAX_CONNECTIONS: usize = 1024;
@@ -29,8 +29,13 @@ const ADMISSION: Duration = Duration::from_secs(10);
 type Admitted = watch::Sender<Option<TokenSecret>>;
 
 /// Answers on a listener at `local` until the process ends. A connection ends with the validity of its token.
-pub async fn serve_tokens(listener: impl Listener, local: SocketAddr, node: ThisNode) {
-    let gate = Gate::new(&node, local);
+pub async fn serve_tokens(
+    listener: impl Listener,
+    local: SocketAddr,
+    transport: Transport,
+    node: ThisNode,
+) {
+    let gate = Gate::new(&node, local, transport);
     let routers = Arc::new(AccessRole::ALL.map(|role| router(&node, role)));
     let listener = Bounded::new(listener, MAX_CONNECTIONS);
     let connect = |connection: &mut super::Connection<_>, _| {

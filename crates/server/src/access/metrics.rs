@@ -10,14 +10,13 @@ use axum::http::{Request, StatusCode};
 use tokio::net::TcpListener;
 use tower::ServiceExt as _;
 
-use super::restricted::Grant;
-use super::{Gate, connections};
+use super::{Gate, Transport, connections, refusal};
 use crate::{ThisNode, metrics};
 
 /// Answers on a listener at `local` until the process ends.
 pub async fn serve_metrics(listener: TcpListener, local: SocketAddr, node: ThisNode) {
     let (gate, is_local) = (
-        Gate::new(&node, local),
+        Gate::new(&node, local, Transport::Plain),
         local.ip().to_canonical().is_loopback(),
     );
     let usage = async || {
@@ -32,7 +31,9 @@ pub async fn serve_metrics(listener: TcpListener, local: SocketAddr, node: ThisN
         let answer = async move {
             let (role, _) = gate.identify(&head.headers, &head.uri).await?;
             if !is_local && role != AccessRole::Metrics {
-                Grant::Role(role).require(AccessRole::Read, head.uri.path())?;
+                let message =
+                    "this listener needs a token with the role metrics: see `netctl token create`";
+                return Err(refusal(StatusCode::FORBIDDEN, message));
             }
             let Ok(response) = routes
                 .oneshot(Request::from_parts(head, Body::empty()))

@@ -12,12 +12,12 @@ use tower::{ServiceExt as _, service_fn};
 use ui::{Access, Session};
 
 use super::listener::{MAX_CONNECTIONS, lapse};
-use super::{Bounded, Connection, Gate, restrict};
+use super::{Bounded, Connection, Gate, Transport, restrict};
 use crate::ThisNode;
 
 /// Answers until the process ends. A connection ends with the validity of its token.
 pub async fn serve_ui(listener: TlsServer, node: ThisNode) {
-    let gate = Gate::new(&node, listener.address());
+    let gate = Gate::new(&node, listener.address(), Transport::Tls);
     let routes = ui::router(Arc::new(Tokens {
         gate: gate.clone(),
         node: node.allow_stale(),

@@ -22,7 +22,7 @@ use tracing::error;
 
 use super::feed;
 use crate::ThisNode;
-use crate::access::{Gate, connections};
+use crate::access::{Gate, Transport, connections};
 use answers::{Answers, Unanswered};
 
 /// Maximum number of requests that wait for a change.
@@ -44,7 +44,7 @@ pub async fn serve(listener: TcpListener, node: ThisNode, settings: Settings) {
     let catalog = feed::follow(&node, settings.addresses.clone());
     let started = listener.local_addr().and_then(|address| {
         Ok(Arc::new(Api {
-            gate: Gate::new(&node, address),
+            gate: Gate::new(&node, address, Transport::Plain),
             answers: Answers::start(catalog.clone(), settings.datacenter.clone())?,
             waiting: Semaphore::new(MAX_WAITING),
             settings,

@@ -12,12 +12,12 @@ use topology::{FrontendKind, TaskId, Topology};
 use tracing::error;
 
 use crate::ThisNode;
-use crate::access::{Gate, connections};
+use crate::access::{Gate, Transport, connections};
 
 /// Answers requests until the future is dropped.
 pub async fn serve(listener: TcpListener, node: ThisNode) {
     let gate = match listener.local_addr() {
-        Ok(address) => Gate::new(&node, address),
+        Ok(address) => Gate::new(&node, address, Transport::Plain),
         Err(error) => return error!(%error, "cannot serve the health URLs"),
     };
     let respond = move |request| answer(node.clone(), gate.clone(), request);

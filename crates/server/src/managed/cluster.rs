@@ -63,7 +63,10 @@ pub(crate) async fn show(agent: &Handle) -> Result<api::cluster::Membership, Ref
 }
 
 pub(crate) async fn found(agent: &Handle, wanted: &Founding) -> Result<Entered, Refusal> {
-    let defaults = spec::ClusterSpec::initial(wanted.spec.encrypted);
+    let defaults = spec::ClusterSpec {
+        requires_certificate_roles: true,
+        ..spec::ClusterSpec::initial(wanted.spec.encrypted)
+    };
     let founding = cluster::InitRequest {
         address: place(&wanted.place)?,
         spec: changed(defaults, wanted.spec.clone())?,
@@ -346,6 +349,7 @@ fn cluster(manager: &Manager) -> Option<Cluster> {
             auto_encryption: None,
             routed: spec.routed.then_some(true),
             rebalance: spec.rebalance.then_some(true),
+            requires_certificate_roles: spec.requires_certificate_roles.then_some(true),
             heartbeat_ms: (spec.heartbeat != spec::ClusterSpec::default().heartbeat)
                 .then(|| u64::try_from(spec.heartbeat.as_millis()).unwrap_or(u64::MAX)),
             discovery: Some(spec.discovery.clone()).filter(|it| !it.is_empty()),
@@ -386,6 +390,7 @@ fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::Clu
         auto_encryption,
         routed,
         rebalance,
+        requires_certificate_roles,
         heartbeat_ms,
         discovery,
         docker,
@@ -400,6 +405,8 @@ fn changed(mut spec: spec::ClusterSpec, wanted: ClusterSpec) -> Result<spec::Clu
     spec.set_encryption(encrypted, auto_encryption);
     spec.routed = routed.unwrap_or(spec.routed);
     spec.rebalance = rebalance.unwrap_or(spec.rebalance);
+    spec.requires_certificate_roles =
+        requires_certificate_roles.unwrap_or(spec.requires_certificate_roles);
     spec.autolock = autolock.unwrap_or(spec.autolock);
     spec.labels = labels.unwrap_or(spec.labels);
     spec.task_history = task_history.unwrap_or(spec.task_history);

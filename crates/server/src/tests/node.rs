@@ -170,6 +170,7 @@ impl Node {
                 ..api::Host::default()
             },
             listeners: vec![(8600, model::Protocol::Udp, "dns_address")],
+            accepts_certificates: false,
             runtime: tokio::runtime::Handle::current(),
         });
         let (stop, stopped) = oneshot::channel();

@@ -140,8 +140,8 @@ fn read_all(lab: &Lab, role: &str, calls: &[&String]) -> Result<Vec<String>> {
 /// Status and body of an answer; of an endless one its beginning.
 fn ask(lab: &Lab, role: &str, call: &str) -> Result<(u16, String)> {
     let token = fs::read_to_string(lab.file(&format!("{role}.token")))?;
-    let address = (lab.vtep("n1")?, 2380);
-    let mut stream = netns::inside(&lab.namespace("client"), || TcpStream::connect(address))??;
+    let address = ("127.0.0.1", 2380);
+    let mut stream = netns::inside(&lab.namespace("n1"), || TcpStream::connect(address))??;
     stream.set_read_timeout(Some(wait::scaled(Duration::from_secs(30))))?;
     let (token, body) = (token.trim(), if is_read(call) { "" } else { "{}" });
     let length = body.len();

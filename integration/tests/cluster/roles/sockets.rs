@@ -27,7 +27,7 @@ fn traefik_on_a_worker_discovers_services_through_restarts() -> Result<()> {
     write_certificates(directory.path(), &[])?;
     let certificates = directory.path().display();
     let options = format!("--api-address 0.0.0.0:2380 --api-tls {certificates}");
-    let mut lab = pair("scoped", ["", &options])?;
+    let mut lab = pair("scoped", ["--api-address 0.0.0.0:2380", &options])?;
     image::write_program("traefik:3", &lab.file("traefik.tar"), &traefik)?;
     let functions = format!("WORKER={}{PROXY}", lab.socket("n2").display());
     let run = |lab: &Lab, script: &str| run(lab, &[&functions, script].concat());
@@ -50,7 +50,9 @@ fn traefik_on_a_worker_discovers_services_through_restarts() -> Result<()> {
         curl -s --unix-socket $socket http://netd/services >answer; grep -q web.test answer; not grep spec-env answer
         status 403 curl --unix-socket $socket -X DELETE http://netd/services/web
         status 403 curl --unix-socket $socket http://netd/netd/v1/cluster/tokens
-        netctl token create remote --role read >remote.token
+        netctl token create remote --role read >remote.token; netctl token create proxy --role discover >proxy.token
+        plain() { status $1 ip netns exec $CLIENT curl -H "Authorization: Bearer $2" $NODE:2380/services; }
+        plain 401 ''; plain 403 $(cat remote.token); plain 200 $(cat proxy.token); grep -q 'in clear text' n1*.log
         "#;
     run(&lab, script)?;
     let answer = ask_as_worker(&lab, "GET /services")?;

@@ -16,6 +16,8 @@ struct Managers {
     /// The status with which they refuse all tokens.
     refusal: Mutex<Option<StatusCode>>,
     expires: Option<Timestamp>,
+    /// The role of the token; `read` unless given.
+    role: Option<AccessRole>,
 }
 
 impl Managers {
@@ -28,7 +30,7 @@ impl Managers {
                 Some(status) => Err(refusal(status, "refused")),
                 None => Ok(Token {
                     name: "ci".to_owned(),
-                    role: AccessRole::Read,
+                    role: managers.role.unwrap_or(AccessRole::Read),
                     created: Timestamp(SystemTime::UNIX_EPOCH),
                     expires: managers.expires,
                 }),
@@ -38,6 +40,7 @@ impl Managers {
         Gate {
             tokens,
             is_on_loopback,
+            transport: Transport::Tls,
         }
     }
 
@@ -79,6 +82,32 @@ async fn only_loopback_admits_requests_without_a_token() {
             let (gate, uri) = (managers.gate(is_on_loopback), uri.parse().unwrap());
             let role = gate.admit(&headers, &uri).await.map_err(|it| it.status());
             assert_eq!(role, expected.ok_or(Some(401)), "{header}: {value}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_network_without_tls_carries_only_the_roles_that_read_no_specification() {
+    use AccessRole::{Discover, Metrics};
+    for (transport, is_on_loopback, accepted) in [
+        (Transport::Plain, false, &[Metrics, Discover][..]),
+        (Transport::Plain, true, &AccessRole::ALL),
+        (Transport::Tls, false, &AccessRole::ALL),
+        (Transport::Tls, true, &AccessRole::ALL),
+    ] {
+        for role in AccessRole::ALL {
+            let managers = Arc::new(Managers {
+                role: Some(role),
+                ..Managers::default()
+            });
+            let gate = Gate {
+                transport,
+                ..managers.gate(is_on_loopback)
+            };
+            let answer = gate.token(&numbered(1)).await;
+            let answer = answer.map(|(role, _)| role).map_err(|error| error.status());
+            let expected = accepted.contains(&role).then_some(role).ok_or(Some(403));
+            assert_eq!(answer, expected, "{role:?} at {gate:?}");
         }
     }
 }
