@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::syntax::{self, Instruction};
 use super::words::{Expander, Variables, literal};
-use super::{BadDockerfile, Dockerfile, Fault, Source, Stage};
+use super::{BadDockerfile, Dockerfile, Fault, Source, Stage, platform_variables};
 use crate::build::buildah::{DEFAULT_PATH, Version};
 use crate::build::context::{Context, EMPTY, GENERATED};
 use crate::build::network::Network;
@@ -311,11 +311,12 @@ impl Writer<'_> {
         for (name, value) in declared {
             let is_given = self.build.spec.arguments.contains_key(&name);
             self.out.unused.remove(&name);
-            if ["BUILDPLATFORM", "TARGETPLATFORM"].contains(&name.as_str()) {
-                // buildah 1.37 refuses a value here, and has its own.
-                self.out
-                    .arguments
-                    .extend(is_given.then(|| (name.clone(), value.clone())));
+            if is_given && platform_variables().contains_key(&name) {
+                // buildah derives some of these from others, unless the request has them.
+                self.out.arguments.insert(name.clone(), value.clone());
+                self.line(&format!("ARG {name}"))?;
+            } else if ["BUILDPLATFORM", "TARGETPLATFORM"].contains(&name.as_str()) {
+                // buildah 1.37 refuses a value, and has its own.
                 self.line(&format!("ARG {name}"))?;
             } else {
                 let value = self.value(&value)?;
