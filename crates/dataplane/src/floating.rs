@@ -9,13 +9,13 @@ use std::io;
 use std::net::IpAddr;
 
 use abi::Mac;
+use model::chain;
+use model::edge::{HostAddress, HostAddresses, Interface, InterfaceChoice, InterfaceError};
 
 use crate::kernel::netlink::{Kind, Link, LinkAddress, Netlink, NetlinkError};
 use crate::kernel::{neighbours, ping, sockets};
 use crate::names::{self, Names};
 use crate::watch::link_index;
-
-pub use replies::Holders;
 
 /// The addresses of the node as of the last [`Self::observe`].
 #[derive(Debug)]
@@ -26,53 +26,15 @@ pub struct Host {
     others: Vec<LinkAddress>,
 }
 
-/// The choice of an interface for an address.
-#[derive(Clone, Copy, Debug)]
-pub enum Choice<'a> {
-    /// The one with this name.
-    Named(&'a str),
-    /// The one with the longest prefix that contains this address.
-    Subnet(IpAddr),
-}
-
-/// An interface that can take an address.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Interface(Link);
-
 /// An operation on a floating address has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum FloatingError {
-    /// No interface has the name.
-    #[error("it has no interface {0}")]
-    NoInterface(String),
-    /// No interface is in the address's subnet.
-    #[error("none of its subnets has the address: give --interface")]
-    NoSubnet,
-    /// The interface is down, or its cable is pulled.
-    #[error("{0} has no carrier")]
-    NoCarrier(String),
+    /// The node has no usable interface for the address.
+    #[error(transparent)]
+    Interface(#[from] InterfaceError),
     /// The kernel has rejected a request.
     #[error(transparent)]
     Refused(#[from] io::Error),
-}
-
-impl FloatingError {
-    /// Whether a text is that of [`Self::NoCarrier`].
-    #[must_use]
-    pub fn is_about_carrier(text: &str) -> bool {
-        text.ends_with(&Self::NoCarrier(String::new()).to_string())
-    }
-
-    /// Whether a text says that a node has no usable interface. Gossip carries only the text.
-    #[must_use]
-    pub fn is_about_interface(text: &str) -> bool {
-        let all = [
-            Self::NoInterface(String::new()),
-            Self::NoSubnet,
-            Self::NoCarrier(String::new()),
-        ];
-        all.iter().any(|it| text.contains(&it.to_string()))
-    }
 }
 
 /// The ports and protocols on which processes of this node serve these addresses.
@@ -126,48 +88,26 @@ impl Host {
         Ok(())
     }
 
-    /// The addresses that this instance has leased.
+    /// The addresses as of the last [`Self::observe`], with the leases since.
     #[must_use]
-    pub fn leased(&self) -> BTreeSet<IpAddr> {
-        self.leased.iter().map(|it| it.address.ip()).collect()
-    }
-
-    /// Whether another program has given the node this address.
-    #[must_use]
-    pub fn has_foreign(&self, address: IpAddr) -> bool {
-        self.others.iter().any(|it| it.address.ip() == address)
-    }
-
-    /// Whether one of the node's subnets has this address.
-    #[must_use]
-    pub fn is_on_link(&self, address: IpAddr) -> bool {
-        self.others.iter().any(|it| it.address.contains(address))
-    }
-
-    /// Whether an address of the node is on this interface.
-    #[must_use]
-    pub fn is_on(&self, address: IpAddr, interface: &Interface) -> bool {
-        self.others
-            .iter()
-            .any(|it| it.address.ip() == address && it.index == interface.0.index)
-    }
-
-    /// An address of the node on an interface: a global one, and of IPv4, if there is one.
-    #[must_use]
-    pub fn own_address(&self, interface: &Interface) -> Option<IpAddr> {
-        let all = self.usable(interface);
-        Some(all.map(|it| (!it.global, it.address.ip())).min()?.1)
-    }
-
-    /// Whether a global subnet of an interface has this address.
-    #[must_use]
-    pub fn is_near(&self, interface: &Interface, address: IpAddr) -> bool {
-        self.usable(interface)
-            .any(|it| it.global && it.address.contains(address))
+    pub fn addresses(&self) -> HostAddresses {
+        let leased = self.leased.iter();
+        let own = self.others.iter().map(|own| HostAddress {
+            index: own.index,
+            network: own.address,
+            is_global: own.global,
+            is_preferred: own.is_preferred,
+        });
+        HostAddresses {
+            leased: leased
+                .map(|lease| (lease.address.ip(), lease.index))
+                .collect(),
+            own: own.collect(),
+        }
     }
 
     fn usable(&self, interface: &Interface) -> impl Iterator<Item = &LinkAddress> {
-        let index = interface.0.index;
+        let index = interface.index;
         self.others
             .iter()
             .filter(move |it| it.index == index && it.is_preferred)
@@ -175,7 +115,7 @@ impl Host {
 
     /// The machines on an interface whose Ethernet addresses the kernel knows, sorted; none if it refuses.
     pub async fn neighbours(&self, interface: &Interface) -> Vec<IpAddr> {
-        let known = self.netlink.resolved_neighbours(interface.0.index).await;
+        let known = self.netlink.resolved_neighbours(interface.index).await;
         let machines = known.into_iter().flatten().filter(|it| it.mac[0] & 1 == 0);
         Vec::from_iter(BTreeSet::from_iter(machines.map(|it| it.address)))
     }
@@ -193,9 +133,7 @@ impl Host {
             .max_by_key(|it| it.contains(neighbour))
             .map(|it| it.ip());
         // IPv6 would take a question without a source for a duplicate address.
-        let ethernet = interface
-            .ethernet()
-            .filter(|_| source.is_some() || neighbour.is_ipv4());
+        let ethernet = ethernet(interface).filter(|_| source.is_some() || neighbour.is_ipv4());
         move || {
             ethernet.is_some_and(|it| neighbours::answers(it, source, neighbour).unwrap_or(false))
         }
@@ -210,38 +148,30 @@ impl Host {
         Ok(links.iter().map(|it| it.mac).collect())
     }
 
-    /// The index of the interface to which an address is leased.
-    #[must_use]
-    pub fn leased_to(&self, address: IpAddr) -> Option<u32> {
-        self.leased
-            .iter()
-            .find(|it| it.address.ip() == address)
-            .map(|it| it.index)
-    }
-
     /// Finds an interface.
     ///
     /// # Errors
     /// When there is none, or it has no carrier.
-    pub async fn interface(&self, choice: Choice<'_>) -> Result<Interface, FloatingError> {
+    pub async fn interface(&self, choice: &InterfaceChoice) -> Result<Interface, InterfaceError> {
         let (index, missing) = match choice {
-            Choice::Named(name) => (
-                link_index(name),
-                FloatingError::NoInterface(name.to_owned()),
-            ),
-            Choice::Subnet(address) => {
-                let subnets = self.others.iter().filter(|it| it.address.contains(address));
-                let longest = subnets.max_by_key(|it| it.address.prefix());
-                (longest.map(|it| it.index), FloatingError::NoSubnet)
+            InterfaceChoice::Named(name) => {
+                (link_index(name), InterfaceError::Missing(name.clone()))
+            }
+            InterfaceChoice::Subnet(address) => {
+                let all = self.others.iter();
+                let subnets = all.filter(|own| own.address.contains(*address));
+                let longest = subnets.max_by_key(|own| own.address.prefix());
+                (longest.map(|own| own.index), InterfaceError::NoSubnet)
             }
         };
+        let unreadable = |error: NetlinkError| InterfaceError::Unreadable(chain(&error));
         let link = match index {
-            Some(index) => self.netlink.link(index).await.map_err(refused)?,
+            Some(index) => self.netlink.link(index).await.map_err(unreadable)?,
             None => None,
         };
         match link.filter(|(link, _)| names::parse(&link.name).is_none()) {
-            Some((link, true)) => Ok(Interface(link)),
-            Some((link, false)) => Err(FloatingError::NoCarrier(link.name)),
+            Some((link, true)) => Ok(interface_of(link)),
+            Some((link, false)) => Err(InterfaceError::NoCarrier(link.name)),
             None => Err(missing),
         }
     }
@@ -256,7 +186,7 @@ impl Host {
         address: IpAddr,
         seconds: u32,
     ) -> Result<(), FloatingError> {
-        let index = interface.0.index;
+        let index = interface.index;
         let leased = self
             .netlink
             .lease_address((index, address), self.mark, seconds);
@@ -357,10 +287,10 @@ pub async fn owner(address: IpAddr) -> Result<Option<Mac>, FloatingError> {
     let mut host = Host::open("")?;
     host.observe().await?;
     let (interface, own) = (
-        host.interface(Choice::Subnet(address)).await?,
+        host.interface(&InterfaceChoice::Subnet(address)).await?,
         host.macs().await?,
     );
-    let asked = tokio::task::spawn_blocking(move || interface.probe(address, &own)).await;
+    let asked = tokio::task::spawn_blocking(move || probe(&interface, address, &own)).await;
     Ok(asked.map_err(io::Error::other)??)
 }
 
@@ -370,38 +300,34 @@ pub fn machine_name(mac: Mac) -> String {
     format!("the machine with the MAC address {}", crate::mac_text(mac))
 }
 
-impl Interface {
-    #[must_use]
-    pub fn name(&self) -> &str {
-        &self.0.name
-    }
+/// Tells the neighbours on an interface that an address is here.
+///
+/// # Errors
+/// When the frame cannot be sent.
+pub fn announce(interface: &Interface, address: IpAddr) -> io::Result<()> {
+    ethernet(interface).map_or(Ok(()), |link| neighbours::announce(link, address))
+}
 
-    /// Tells the neighbours that the address is here.
-    ///
-    /// # Errors
-    /// When the frame cannot be sent.
-    pub fn announce(&self, address: IpAddr) -> io::Result<()> {
-        self.ethernet()
-            .map_or(Ok(()), |it| neighbours::announce(it, address))
-    }
+/// The neighbour that answers for an address, other than those in `own`. Blocks for up to half a second.
+///
+/// # Errors
+/// When the question cannot be sent.
+pub fn probe(interface: &Interface, address: IpAddr, own: &[Mac]) -> io::Result<Option<Mac>> {
+    ethernet(interface).map_or(Ok(None), |link| neighbours::probe(link, address, own))
+}
 
-    /// The neighbour that answers for the address, other than those in `own`. Blocks for up to half a second.
-    ///
-    /// # Errors
-    /// When the question cannot be sent.
-    pub fn probe(&self, address: IpAddr, own: &[Mac]) -> io::Result<Option<Mac>> {
-        self.ethernet()
-            .map_or(Ok(None), |it| neighbours::probe(it, address, own))
-    }
+fn ethernet(interface: &Interface) -> Option<(u32, Mac)> {
+    Some((interface.index, interface.mac?))
+}
 
-    /// Index and address, if the interface has neighbours.
-    #[must_use]
-    pub const fn ethernet(&self) -> Option<(u32, Mac)> {
-        match self.0.kind {
-            Kind::Veth | Kind::Ethernet | Kind::Layered | Kind::Vxlan { .. } => {
-                Some((self.0.index, self.0.mac))
-            }
-            Kind::Loopback | Kind::RawIp | Kind::Other => None,
-        }
+fn interface_of(link: Link) -> Interface {
+    let mac = match link.kind {
+        Kind::Veth | Kind::Ethernet | Kind::Layered | Kind::Vxlan { .. } => Some(link.mac),
+        Kind::Loopback | Kind::RawIp | Kind::Other => None,
+    };
+    Interface {
+        index: link.index,
+        name: link.name,
+        mac,
     }
 }

@@ -3,9 +3,25 @@
 //! Each node publishes a [`Claim`] per address. Without a live holder, the live standby with the best rank takes the
 //! address with the next term. Of two holders, as after a partition, the higher term stays. A node that returns
 //! does not take the address back.
+//!
+//! [`Election`] is a node's state machine for this. It also decides whether the node is fit, and what it does in a
+//! partition. [`Keeper`] looks after a holder's leases once its netd has ended. Both only request effects.
 
+mod address;
+mod effect;
+mod election;
+mod hook;
+mod input;
+mod keeper;
 mod link;
+mod links;
+mod nodes;
 mod offer;
+mod paths;
+mod probe;
+mod replies;
+mod round;
+mod standbys;
 mod succession;
 
 use std::net::IpAddr;
@@ -16,8 +32,15 @@ use xxhash_rust::xxh64::xxh64;
 
 use crate::{Body, Table};
 
+pub use effect::{Effect, HookVerb, Question, RequestId};
+pub use election::Election;
+pub use input::{
+    Answer, BoundPorts, Echoes, Input, Members, Observation, Placement, PublishedService, Wanted,
+};
+pub use keeper::{Keeper, KeeperEffect, KeeperInput};
 pub use link::LinkReport;
 pub use offer::{Offer, Side};
+pub use standbys::Standbys;
 
 /// Lead of the term of an operator's move: failovers that the manager has not heard of yet do not outrun it.
 pub const MOVE_LEAD: u64 = 16;
@@ -63,6 +86,12 @@ pub struct Peer<'a> {
     pub offer: Option<&'a Offer>,
 }
 
+impl Peer<'_> {
+    const fn is_live_holder(&self) -> bool {
+        self.is_alive && self.claim.is_holder()
+    }
+}
+
 /// The next step of a node that is fit for an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -83,12 +112,6 @@ impl Claim {
         format!("{PREFIX}{address}")
     }
 
-    /// The address of a record with this key, if it is a claim.
-    #[must_use]
-    pub fn address(key: &str) -> Option<IpAddr> {
-        key.strip_prefix(PREFIX)?.parse().ok()
-    }
-
     /// The claim in a node's table.
     #[must_use]
     pub fn read(table: &Table, key: &str) -> Option<Self> {
@@ -105,6 +128,11 @@ impl Claim {
     #[must_use]
     pub const fn is_holder(&self) -> bool {
         matches!(self.stance, Stance::Holder(_))
+    }
+
+    /// Whether the node has the address, or can take it.
+    const fn can_hold(&self) -> bool {
+        matches!(self.stance, Stance::Holder(_) | Stance::Standby)
     }
 
     /// The highest term that this node or another one has seen.
@@ -151,63 +179,4 @@ impl Claim {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::Rng;
-
-    /// Nodes that hear each other if they are on the same side of a partition.
-    struct World(Vec<(NodeName, usize, Claim)>);
-
-    impl World {
-        fn step(&mut self, index: usize, move_term: u64) {
-            let (node, side, own) = self.0[index].clone();
-            let others = self.0.iter().filter(|it| it.0 != node);
-            let peers = others.map(|(name, other, claim)| Peer {
-                name,
-                is_alive: *other == side,
-                claim: claim.clone(),
-                offer: None,
-            });
-            let peers: Vec<_> = peers.collect();
-            let (term, stance) = match own.step((&node, [192, 0, 2, 50].into()), move_term, &peers)
-            {
-                Step::Keep => return,
-                Step::Take(term) | Step::Probe(term) => (term, Stance::Holder(String::new())),
-                Step::Wait => (own.highest_term(&peers), Stance::Standby),
-            };
-            self.0[index].2 = Claim { term, stance };
-        }
-
-        fn settle(&mut self) -> Vec<usize> {
-            (0..3 * self.0.len()).for_each(|it| self.step(it % self.0.len(), 0));
-            let holders = self.0.iter().enumerate().filter(|it| it.1.2.is_holder());
-            holders.map(|it| it.0).collect()
-        }
-    }
-
-    #[test]
-    fn each_side_of_a_partition_gets_one_holder_and_a_move_wins() {
-        let standby = Claim {
-            term: 0,
-            stance: Stance::Standby,
-        };
-        let node = |it| (format!("n{it}").parse().unwrap(), 0, standby.clone());
-        let (mut world, mut rng) = (World((0..5).map(node).collect()), Rng::new(7));
-        for _ in 0..200 {
-            world.0.iter_mut().for_each(|it| it.1 = rng.below(2));
-            (0..rng.below(5)).for_each(|_| world.step(rng.below(5), 0));
-            let holders = world.settle();
-            for (_, side, _) in &world.0 {
-                let here = holders.iter().filter(|it| world.0[**it].1 == *side);
-                assert_eq!(here.count(), 1);
-            }
-            world.0.iter_mut().for_each(|it| it.1 = 0);
-            let healed = world.settle();
-            assert!(healed.len() == 1 && holders.contains(&healed[0]));
-
-            let (target, term) = (rng.below(5), world.0[healed[0]].2.term + 1000);
-            world.step(target, term);
-            assert_eq!(world.settle(), [target]);
-        }
-    }
-}
+mod tests;

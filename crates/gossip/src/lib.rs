@@ -10,6 +10,7 @@ mod effect;
 pub mod floating;
 mod gossip;
 pub mod limits;
+mod liveness;
 mod members;
 mod message;
 mod pending_writes;
@@ -24,6 +25,7 @@ mod violation;
 
 pub use effect::{Channel, Effect, Mark, Ticket};
 pub use gossip::{Gossip, MemberState, OwnerState, WriteError};
+pub use liveness::{Liveness, Presence};
 pub use rng::Rng;
 pub use settings::Settings;
 pub use table::{Body, Table};

@@ -1,5 +1,7 @@
 //! The cluster's edge, as one node needs it: floating addresses and blocked clients.
 
+mod host;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
@@ -9,6 +11,8 @@ use serde::{Deserialize, Serialize};
 use crate::firewall::Bypasses;
 use crate::spec::ServiceSpec;
 use crate::{NodeName, Port, Protocol, PublishMode, Sources};
+
+pub use host::{Holders, HostAddress, HostAddresses, Interface, InterfaceChoice, InterfaceError};
 
 /// A node's part of the edge. Nodes store it as JSON, so later releases only add fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,6 +54,13 @@ impl Floating {
     pub const UNMATCHED: &str = "it does not meet the constraints";
     /// The same, for a node that has joined.
     pub const WITHHELD: &str = "it would have opened a private port in host mode: to admit it, state the ports by `netctl address update --forward`";
+
+    /// Whether the address may forward ports of a service to other nodes.
+    #[must_use]
+    pub fn may_forward(&self, service: &str) -> bool {
+        let places = self.places.get(service);
+        places.is_some_and(|places| places.as_ref().is_none_or(|nodes| !nodes.is_empty()))
+    }
 }
 
 /// A port that is published in host mode.

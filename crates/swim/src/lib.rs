@@ -40,14 +40,14 @@ pub use discovery::{
     BadDiscovery, BadSeed, BadStore, Discovery, Group, Registration, Seed, SeedsError, Store,
     StoreError, resolve,
 };
+pub use gossip::{Liveness, Presence};
 pub use key_manager::{RotateError, Rotation};
 pub use keys::{Key, KeyRing, KeyRingError};
-pub use member_table::Presence;
 pub use membership::JoinError;
 pub use metadata::Difference;
 pub use network_faults::NetworkFaults;
 pub use own_address::{NoAddress, own_address};
 pub use refusal::{Reason, Refusal};
 pub use settings::{Settings, Tuning};
-pub use snapshot::{Acknowledgement, Change, Liveness, Member, Snapshot, State, Traffic};
+pub use snapshot::{Acknowledgement, Change, Member, Snapshot, State, Traffic};
 pub use start::StartError;

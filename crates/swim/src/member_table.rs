@@ -6,21 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use gossip::Liveness;
+pub(crate) use gossip::Presence;
 use model::NodeName;
 use tokio::sync::watch;
 use xxhash_rust::xxh64::xxh64;
 
 use crate::message_queue::Lane;
-use crate::snapshot::Liveness;
-
-/// Liveness of a member. A suspicion does not change it: there is nothing to do about it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Presence {
-    Alive,
-    /// The death is confirmed.
-    Dead,
-    Left,
-}
 
 /// Another member.
 #[derive(Clone, Debug)]

@@ -5,10 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gossip::{Body, Gossip, Mark, Tables};
+use gossip::{Body, Gossip, Liveness, Mark, Tables};
 use model::NodeName;
-
-use crate::member_table::Presence;
 
 /// A change of the own table: the new record of a key, or `None` to remove it.
 pub type Change = (String, Option<Body>);
@@ -33,14 +31,6 @@ impl Snapshot {
             mark: gossip.mark(),
         }
     }
-}
-
-/// Liveness of an owner.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Liveness {
-    pub presence: Presence,
-    /// Time of the last change.
-    pub since: Instant,
 }
 
 /// Result of a write with acknowledgements.

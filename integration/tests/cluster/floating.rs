@@ -1,8 +1,4 @@
-//! Floating addresses: moves, drains, partitions and losses under established connections.
-
-mod departures;
-mod links;
-mod paths;
+//! Floating addresses, as far as they need a kernel. `gossip::floating` simulates the decisions of the election.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -245,32 +241,6 @@ fn connections_through_bird_survive_a_pulled_cable() -> Result<()> {
 }
 
 #[test]
-fn an_address_is_announced_again_with_another_ethernet_address() -> Result<()> {
-    if !can_make_labs() {
-        return Ok(());
-    }
-    let mode = Mode::Cluster { managers: 1 };
-    let lab = Lab::started(Spec {
-        mode,
-        ..Spec::new(&Spec::unique_name("floatmac"), 1)
-    })?;
-    let [address, _] = lab.underlay().host(50);
-    // The second change comes after the announcements of the first, and the client never asks.
-    run_in(
-        &lab,
-        &format!(
-            "netctl address create {address}
-        ip -n $CLIENT neighbour replace {address} dev eth0 lladdr 02:00:00:00:01:10 nud stale
-        knows() {{ ip -n $CLIENT neighbour show {address} | grep -q $1; }}
-        change() {{ ip -n {} link set eth0 address $1; soon knows $1; }}
-        change 02:00:00:00:01:11; sleep 5; change 02:00:00:00:01:12",
-            lab.namespace("n1")
-        ),
-    )?;
-    lab.down()
-}
-
-#[test]
 fn a_client_that_only_listens_outlasts_three_holders() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
@@ -327,49 +297,35 @@ fn a_client_that_only_listens_outlasts_three_holders() -> Result<()> {
 }
 
 #[test]
-fn an_address_stays_with_the_stronger_side() -> Result<()> {
+fn an_address_leaves_a_dead_second_link_and_a_node_that_is_removed() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let mode = Mode::Cluster { managers: 1 };
     let lab = Lab::started(Spec {
-        mode,
-        ..Spec::new(&Spec::unique_name("sides"), 3)
+        mode: Mode::Cluster { managers: 1 },
+        ..Spec::new(&Spec::unique_name("router"), 2)
     })?;
-    let both = lab.underlay().host(50);
-    let run = |script: &str| run_in(&lab, &format!("V4={} V6={}; {script}", both[0], both[1]));
-    run("netctl service create --on-host --name web --mode global --publish 8080:80 sleep 600
-        for address in $V4 $V6; do
-            netctl address create $address --constraint node.hostname!=n2; netctl address move $address n1
-        done")?;
-    // n3 hears no node, while they hear it, and ARP passes.
-    let nft = |rules: &str| command::run_inside(&lab.namespace("n3"), "nft", &[rules]);
-    let deafen = || {
-        nft(
-            "table inet deaf { chain in { type filter hook input priority 0; iifname eth0 meta l4proto { tcp, udp } drop; }; }",
-        )
-    };
-    let heal = || {
-        nft("delete table inet deaf")?;
-        run(
-            r#"soon sh -c '$netctl address ls | grep -c "n1  *n3" | grep 2'
-            soon sh -c '$netctl service ls | grep 3/3'"#,
-        )
-    };
-    deafen()?;
-    wait_finding(&lab, "n3", "in use by the machine")?;
-    wait_holders(&lab, &both, &["n1"])?;
-    heal()?;
-
-    run("for address in $V4 $V6; do netctl address move $address n3; done")?;
-    wait_holders(&lab, &both, &["n3"])?;
-
-    // A holder gives way to the majority.
-    deafen()?;
-    wait_holders(&lab, &both, &["n1"])?;
-    run("ip -n $CLIENT address add $V4/32 dev eth0
-        soon sh -c '$netctl address ls --no-trunc | grep \"second holder\"'")?;
-    wait_finding(&lab, "n1", "second holder")?;
+    // The only witness is a router with a link-local address. The switch's ports have no addresses: a port that is
+    // taken out of the switch would answer its node.
+    let script = r#"V6=2001:db8:5::50; N1=${CLIENT%client}n1; N2=${CLIENT%client}n2
+        shows() { listed=$(netctl address ls --no-trunc); echo "$listed" | grep "$1"; }
+        ip -n $CLIENT link add switch up type bridge; ip -n $CLIENT address add fe80::1/64 dev switch nodad
+        for number in 1 2; do
+            node=${CLIENT%client}n$number
+            ip -n $CLIENT link add port$number master switch type veth peer name pub netns $node
+            ip -n $CLIENT link set port$number addrgenmode none; ip -n $CLIENT link set port$number up; ip -n $node link set pub up
+            ip netns exec $node sysctl -w net.ipv6.conf.pub.accept_dad=1; ip -n $node address add 2001:db8:5::$number/64 dev pub nodad
+        done
+        netctl address create $V6; netctl address move $V6 n1
+        ip -n $N2 address delete 2001:db8:5::2/64 dev pub; ip -n $N2 address add 2001:db8:5::2/64 dev pub
+        is_valid() { ip -n $N2 address show dev pub -tentative | grep 2001:db8:5::2; }
+        soon is_valid; soon shows 'one  *n1  *n2 '
+        ip netns exec $N2 ping -c 1 -w 10 fe80::1%pub; ip -n $CLIENT link set port1 nomaster
+        soon shows 'one  *n2  *-  *n1: no machine answers it on pub'
+        ip -n $CLIENT link set port1 master switch; soon shows 'one  *n2  *n1 '
+        netctl node rm --force n2; ip -n $N1 address show to $V6 | grep inet
+        for number in 1 2; do ip -n $CLIENT link delete port$number; done"#;
+    run_in(&lab, script)?;
     lab.down()
 }
 
@@ -430,147 +386,6 @@ fn a_restored_cluster_takes_only_the_addresses_that_are_free() -> Result<()> {
     run_in(&lab, &script)?;
     wait_holders(&lab, &[free], &["n2"])?;
     ensure!(lab.netctl("n2", &["address", "ls", "-q"])?.trim() == free.to_string());
-    lab.down()
-}
-
-#[test]
-fn an_address_leaves_a_broken_hook_and_stays_on_the_last_node() -> Result<()> {
-    if !can_make_labs() {
-        return Ok(());
-    }
-    let mut spec = Spec {
-        mode: Mode::Cluster { managers: 1 },
-        ..Spec::new(&Spec::unique_name("hooked"), 2)
-    };
-    spec.node_args.insert(
-        "n2".to_owned(),
-        vec!["--address-hook=/bin/false".to_owned()],
-    );
-    spec.node_args
-        .insert("n1".to_owned(), vec!["--address-hook=/bin/true".to_owned()]);
-    let mut lab = Lab::started(spec)?;
-    let [address, _] = lab.underlay().host(50);
-    let script = format!(
-        r#"
-        netctl node update --availability drain n2; netctl address create {address}
-        netctl node update --availability drain n1 2>&1 | grep 'no other node can hold'
-        sleep 2; netctl node update --availability drain n1 2>&1 | grep 'stays on n1'
-        "#
-    );
-    run_in(&lab, &script)?;
-    // As in a reboot.
-    lab.kill("n1")?;
-    let delete = ["address", "delete", &format!("{address}/32"), "dev", "eth0"];
-    command::run_inside(&lab.namespace("n1"), "ip", &delete)?;
-    lab.start("n1")?;
-    wait_holders(&lab, &[address], &["n1"])?;
-    let script = format!(
-        r#"
-        soon netctl node update --availability active n1; soon sh -c '! $netctl address ls --no-trunc | grep n1:'
-        netctl node update --availability active n2
-        soon sh -c '$netctl address move {address} n2 2>&1 | grep "holder with a fault"'
-        "#
-    );
-    run_in(&lab, &script)?;
-    wait_holders(&lab, &[address], &["n1"])?;
-    lab.kill("n2")?;
-    lab.set_args("n2", &[]);
-    lab.start("n2")?;
-    run_in(
-        &lab,
-        "soon sh -c '$netctl address ls --no-trunc | grep \"only one of n1 and n2 has an address_hook\"'",
-    )?;
-    lab.down()
-}
-
-#[test]
-fn a_routed_address_stays_while_all_hooks_fail() -> Result<()> {
-    if !can_make_labs() {
-        return Ok(());
-    }
-    let directory = tempfile::tempdir()?;
-    let hook = directory.path().join("hook");
-    std::os::unix::fs::symlink("/bin/true", &hook)?;
-    let mut spec = Spec {
-        mode: Mode::Cluster { managers: 1 },
-        ..Spec::new(&Spec::unique_name("nocloud"), 2)
-    };
-    for node in ["n1", "n2"] {
-        spec.node_args.insert(
-            node.to_owned(),
-            vec![format!("--address-hook={}", hook.display())],
-        );
-    }
-    let mut lab = Lab::started(spec)?;
-    let [address, _] = lab.underlay().host(50);
-    let hook = hook.display();
-    let script = format!(
-        r#"
-        netctl node update --availability drain n2; netctl address create {address}
-        ln -sf /bin/false {hook}
-        netctl node update --availability active n2; soon sh -c '$netctl address ls | grep "n1  *n2"'
-        netctl node update --availability drain n1 2>&1 | grep 'may still lead to n1'
-        "#
-    );
-    run_in(&lab, &script)?;
-    wait_holders(&lab, &[address], &["n1", "n2"])?;
-    // A restart is no `take`.
-    lab.kill("n2")?;
-    lab.start("n2")?;
-    run_in(
-        &lab,
-        "soon sh -c '$netctl address ls --no-trunc | grep \"n2: .* take \"'",
-    )?;
-    wait_holders(&lab, &[address], &["n1", "n2"])?;
-    run_in(&lab, &format!("ln -sf /bin/true {hook}"))?;
-    wait_holders(&lab, &[address], &["n2"])?;
-    let script = format!(
-        "ln -sf /bin/false {hook}; netctl address rm {address} 2>&1 | grep 'n2: the cloud may still route.* release '"
-    );
-    run_in(&lab, &script)?;
-    lab.down()
-}
-
-#[test]
-fn a_failover_admits_the_same_clients() -> Result<()> {
-    if !can_make_labs() {
-        return Ok(());
-    }
-    let mut lab = started(Spec::new(&Spec::unique_name("admits"), 3))?;
-    lab.kill("n3")?;
-    lab.set_args("n3", &["--ingress-from", "192.0.2.0/24"]);
-    lab.start("n3")?;
-    let all = [50, 51, 52, 53].map(|it| lab.underlay().host(it)[0]);
-    for address in all {
-        let script =
-            format!("soon netctl address create {address}; soon netctl address move {address} n2");
-        run_in(&lab, &script)?;
-    }
-    let script = "avoided() { netctl address ls --no-trunc | grep -c 'n3: its address_hook or ingress_from is not that of n2' | grep 4; }
-        soon avoided; netctl address ls --no-trunc | grep different; netctl node update --availability drain n2";
-    run_in(&lab, script)?;
-    wait_holders(&lab, &all, &["n1"])?;
-    run_in(
-        &lab,
-        "soon sh -c '$netctl address ls --no-trunc | grep different'
-        netctl node update --label-add edge=yes n3; netctl address create 203.0.113.50 --mode all --constraint node.labels.edge==yes
-        netctl node update --label-add edge=yes n2 2>&1 | grep 'lacks the ingress_from'
-        netctl node update --availability drain n1 2>&1 | grep 'stays on n1'",
-    )?;
-    for address in all {
-        run_in(&lab, &format!("netctl address move {address} n3"))?;
-    }
-    wait_holders(&lab, &all, &["n3"])?;
-
-    // The others would admit more clients.
-    run_in(&lab, "netctl node update --availability active n1")?;
-    lab.kill("n3")?;
-    let script = format!(
-        "is_vacant() {{ netctl node ls | grep -i 'n3.*down' && netctl address ls --no-trunc | grep -c 'n1: .*only `netctl address move`' | grep 4; }}
-        soon is_vacant; soon netctl address move {} n1",
-        all[0]
-    );
-    run_in(&lab, &script)?;
     lab.down()
 }
 

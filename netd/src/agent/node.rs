@@ -26,7 +26,6 @@ use tracing::warn;
 use self::audit::{AuditReport, Cause};
 use super::answer::DataplaneView;
 use super::denials::DenialLog;
-use super::floating::Wanted;
 use super::outbound::OutboundAddresses;
 use super::peers::{MergeOutcome, Peers};
 use super::policies::Policies;
@@ -35,6 +34,7 @@ use crate::config::Config;
 use crate::desired::{NewBackends, Translator};
 use crate::topology_file::{self, Loaded};
 use dns::server::{Lookup, Names, Observer, Resolved};
+use gossip::floating::Wanted;
 use model::edge::{Edge, Eligible};
 use node::agent::DesiredState;
 use node::agent::DrainError;
@@ -168,6 +168,7 @@ impl NodeAgent {
                 answered: BTreeSet::new(),
                 underlay: None,
                 clients: config.ingress_from.clone(),
+                is_leaving: false,
             }),
             edge,
             answered: BTreeSet::new(),

@@ -21,7 +21,7 @@ const KNOWN: &[(&str, &str)] = &[
     ),
     (
         "crates/swim",
-        "cluster member_table membership message_queue settings snapshot start transport wire",
+        "cluster member_table membership message_queue start transport wire",
     ),
     (
         "crates/raft",

@@ -2,23 +2,15 @@
 //!
 //! A client's next packet does that too, but a client that only listens sends none.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use abi::{Address, Delivery, Flow, Side, delivery};
 use ipnetwork::IpNetwork;
+use model::edge::Holders;
 
 use crate::read::{ReadError, failure};
 use crate::reader::Reader;
-
-/// The live holders of a floating address.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Holders {
-    /// The index of its interface, if this node is one.
-    pub here: Option<u32>,
-    /// The underlay addresses of the others.
-    pub others: BTreeSet<IpAddr>,
-}
 
 impl Reader {
     /// Redirects the replies that go through a node without their address; returns the number of flows.

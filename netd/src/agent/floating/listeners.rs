@@ -1,20 +1,18 @@
-//! The ports of this node's processes and standalone containers. One that was there before a service is not forwarded to that.
+//! Reads the ports of this node's processes and standalone containers, and those of services in host mode.
 
 use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-use model::edge::{Eligible, HostPort, OwnPort};
+use dataplane::floating::server_ports;
+use gossip::floating::BoundPorts;
+use model::edge::{HostPort, OwnPort};
 use model::{Protocol, PublishMode};
-use tokio::time::Instant;
 use topology::Topology;
-use tracing::warn;
-
-const INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Listeners {
-    due: Option<Instant>,
     /// The source of the next two fields: an idle node does not visit its services again.
     topology: Weak<Topology>,
     of_services: BTreeSet<HostPort>,
@@ -22,28 +20,25 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
-    /// Updates the node's own ports.
-    pub(super) fn note(&mut self, topology: &Arc<Topology>, eligible: &mut Eligible) {
-        if self.due.is_some_and(|it| Instant::now() < it) {
-            return;
-        }
-        self.due = Some(Instant::now() + INTERVAL);
+    /// The ports that compete on these addresses.
+    pub(super) fn ports(
+        &mut self,
+        topology: &Arc<Topology>,
+        addresses: &[IpAddr],
+    ) -> io::Result<BoundPorts> {
         self.read(topology);
-        let bound = match dataplane::floating::server_ports(&Vec::from_iter(
-            eligible.nodes.keys().copied(),
-        )) {
-            Ok(bound) => bound,
-            Err(error) => return warn!(%error, "cannot read the ports of this node's processes"),
-        };
-        let bound = bound.into_iter().filter_map(|(port, number)| {
-            let protocol = [Protocol::Tcp, Protocol::Udp]
-                .into_iter()
-                .find(|it| it.number() == number)?;
-            Some((i64::from(port).try_into().ok()?, protocol))
+        let bound = server_ports(addresses)?.into_iter();
+        let of_processes = bound.filter_map(|(port, number)| {
+            let mut protocols = [Protocol::Tcp, Protocol::Udp].into_iter();
+            let protocol = protocols.find(|protocol| protocol.number() == number)?;
+            Some(((i64::from(port).try_into().ok()?, protocol), None))
         });
-        let processes = bound.map(|it| (it, None));
-        let own = BTreeSet::from_iter(processes.chain(self.of_containers.iter().cloned()));
-        eligible.own_ports.update(own, &self.of_services);
+        Ok(BoundPorts {
+            own: of_processes
+                .chain(self.of_containers.iter().cloned())
+                .collect(),
+            of_services: self.of_services.clone(),
+        })
     }
 
     fn read(&mut self, topology: &Arc<Topology>) {

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use gossip::floating::Wanted;
 use ipnetwork::IpNetwork;
 use model::edge::Edge;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::NodeAgent;
-use crate::agent::floating::{self, Wanted};
+use crate::agent::floating;
 use crate::agent::saved::now_ms;
 
 impl NodeAgent {
@@ -66,6 +67,7 @@ impl NodeAgent {
             answered: self.answered.clone(),
             underlay: self.applied.as_ref().map(|it| it.address),
             clients: self.config.ingress_from.clone(),
+            is_leaving: false,
         };
         self.floating
             .send_if_modified(|now| std::mem::replace(now, next) != *now);

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use api::FloatingAddress;
 use control::command::AddressReport;
-use dataplane::floating::FloatingError;
 use gossip::floating::{Claim, Offer, Stance};
-use model::edge::Floating;
+use model::edge::{Floating, InterfaceError};
 use swim::Presence;
 use tokio::time::{Instant, sleep};
 
@@ -155,7 +154,7 @@ impl Claims {
         let unconnected = self
             .alive
             .iter()
-            .filter(|it| matches!(&it.1.stance, Stance::Unfit(reason) if FloatingError::is_about_interface(reason)));
+            .filter(|it| matches!(&it.1.stance, Stance::Unfit(reason) if InterfaceError::is_about_interface(reason)));
         let kept = self
             .offers
             .iter()
@@ -183,7 +182,7 @@ impl Claims {
 
     /// The nodes that show an interface for it. One that does not meet the constraints shows nothing.
     pub(super) fn connected(&self) -> BTreeSet<String> {
-        let is_hidden = |stance: &Stance| matches!(stance, Stance::Unfit(it) if it == Floating::UNMATCHED || FloatingError::is_about_interface(it));
+        let is_hidden = |stance: &Stance| matches!(stance, Stance::Unfit(it) if it == Floating::UNMATCHED || InterfaceError::is_about_interface(it));
         let nodes = self.alive.iter().filter(|it| !is_hidden(&it.1.stance));
         nodes.map(|it| it.0.clone()).collect()
     }
