@@ -21,7 +21,7 @@ pub struct AddressSpec {
     /// Placement constraints for the nodes that may hold it.
     #[serde(default)]
     pub constraints: Vec<String>,
-    /// As in [`AddressUpdate`].
+    /// As in [`AddressUpdate`]; `null` for none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ports: Option<Vec<String>>,
 }
@@ -30,7 +30,8 @@ pub struct AddressSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub struct AddressUpdate {
-    /// The ports in host mode that its holder forwards to other nodes, as `443` or `53/udp`; `null` for all.
+    /// The services whose ports in host mode answer on it: `web`, `mail:25`, or a port such as `53/udp` for the service
+    /// that publishes it now. `null` is refused.
     pub ports: Option<Vec<String>>,
 }
 
@@ -57,10 +58,13 @@ pub struct FloatingAddress {
     pub interface: Option<String>,
     /// As in [`AddressSpec`].
     pub constraints: Vec<String>,
-    /// The ports in host mode that its holder forwards to other nodes.
+    /// The services whose ports in host mode answer on it, as `web` or `mail:25/tcp`.
+    #[serde(default)]
+    pub services: Vec<String>,
+    /// The ports that those publish now.
     #[serde(default)]
     pub ports: Vec<String>,
-    /// Whether it forwards all of them instead.
+    /// Whether it forwards further services without a command. Only an address of format 9 does.
     #[serde(default)]
     pub has_all_ports: bool,
     /// The live nodes that have it.

@@ -212,6 +212,7 @@ impl Assignment {
                 move_term: moved.map_or(0, |(_, term)| term),
                 ports: it.ports.clone(),
                 places: it.places.clone(),
+                forwards: it.forwards.clone(),
             };
             (*address, floating)
         });

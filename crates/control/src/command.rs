@@ -41,13 +41,9 @@ pub use data::{
 };
 pub use disruptions::unready_warnings;
 pub use edge::holders::{
-    AddressLoss, AddressReport, address_losses, left_servers, local_servers, unreached_services,
-    withheld_ports,
+    AddressLoss, AddressReport, address_losses, kept_ports, left_servers, local_servers,
 };
-pub use edge::ports::{
-    address_warnings, admit_nodes, connect_nodes, new_exposures, set_address_ports,
-};
-pub use edge::reach::reach_warnings;
+pub use edge::ports::{Exposure, set_forwards};
 pub use edge::{block, create_address, end_move, move_address, remove_address, unblock};
 pub use error::{
     BadAddress, BadEdge, CommandError, CommandErrorKind, StackRefusal, UpkeepRefusal, VolumeRefusal,

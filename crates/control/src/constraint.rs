@@ -3,7 +3,7 @@
 use ipnetwork::IpNetwork;
 use model::spec::{Constraint, Operator, Role};
 
-use crate::object::Node;
+use crate::object::{FloatingAddress, Node};
 
 /// Whether a node meets all constraints. Unknown keys match no node.
 #[must_use]
@@ -12,6 +12,14 @@ pub fn meets(node: &Node, constraints: &[Constraint]) -> bool {
         let is_equal = is_equal(node, &constraint.key, &constraint.value);
         is_equal == Some(constraint.operator == Operator::Equal)
     })
+}
+
+impl FloatingAddress {
+    /// Whether a node may hold it.
+    #[must_use]
+    pub fn admits(&self, node: &Node) -> bool {
+        meets(node, &self.constraints) && !self.withheld.contains(&node.id)
+    }
 }
 
 fn is_equal(node: &Node, key: &str, value: &str) -> Option<bool> {

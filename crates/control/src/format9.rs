@@ -3,6 +3,7 @@
 //! Decisions use only the present records. This module translates at their edges: a tie was a constraint, the rule of an
 //! unpublished port a note in the history of its stack, and the releases were one previous revision.
 
+pub(crate) mod addresses;
 pub(crate) mod takeover;
 
 use model::spec::{Constraint, PublishSpec, ServiceSpec};

@@ -10,7 +10,6 @@ use crate::allocator::Allocator;
 use crate::ca_rotation;
 use crate::draft::Draft;
 use crate::enforcer::Enforcer;
-use crate::host_services::HostServices;
 use crate::nodes::{Faults, GossipState, Nodes};
 use crate::object::{Description, Kind, Object, Origin, TaskStatus};
 use crate::orchestrator;
@@ -43,7 +42,6 @@ pub struct Leader {
     updater: Updater,
     scheduler: Scheduler,
     reaper: Reaper,
-    host_services: HostServices,
     rebalancer: Rebalancer,
     /// The next runs of jobs.
     runs: Timers,
@@ -72,7 +70,6 @@ impl Leader {
             updater: Updater::default(),
             scheduler: Scheduler::new(backups::awaited_restore),
             reaper: Reaper::default(),
-            host_services: HostServices::default(),
             rebalancer: Rebalancer::default(),
             runs: Timers::default(),
             backups: Timers::default(),
@@ -158,6 +155,7 @@ impl Leader {
         if state.has_format_10() && !std::mem::replace(&mut self.has_migrated, true) {
             format9::migrate_ties(&mut draft);
             format9::takeover::migrate(&mut draft);
+            format9::addresses::migrate(&mut draft);
             crate::restrictions::firewall::begin(&mut draft);
         }
         self.nodes.decide(&mut draft);
@@ -185,7 +183,6 @@ impl Leader {
         releases::decide(&mut draft, &mut self.releases);
         self.reaper.decide(&mut draft);
         ownership::grant(&mut draft);
-        self.host_services.decide(&mut draft);
         self.rest = parts::of(draft.finish()?);
         self.rest.pop_front()
     }

@@ -26,7 +26,6 @@ mod encryption;
 mod endings;
 mod enforcer;
 mod format9;
-mod host_services;
 mod hosts;
 mod keys;
 mod leader;

@@ -107,9 +107,12 @@ fn loses_ports(state: &State, old: &Service, new: &ServiceSpec) -> bool {
             .map(|it| (key(it.published, it), new.clients(it))),
     );
     let mut meshed = old.endpoint.ports.iter().filter(|port| {
-        let mut addresses = state.all::<Edge>().flat_map(|it| it.addresses.values());
+        let mut addresses = state.all::<Edge>().flat_map(|edge| &edge.addresses);
         port.spec.mode == PublishMode::Ingress
-            || addresses.any(|it| it.ports.contains((port.port, port.spec.protocol)))
+            || addresses.any(|(address, floating)| {
+                port.spec.addresses.contains(address)
+                    || floating.may_forward(old.spec.name.as_str(), (port.port, port.spec.protocol))
+            })
     });
     meshed.any(|it| {
         let kept = [Some(it.port), it.spec.published]

@@ -1,5 +1,6 @@
 //! The cluster's edge, as one node needs it: floating addresses and blocked clients.
 
+mod forwards;
 mod host;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use crate::firewall::Bypasses;
 use crate::spec::ServiceSpec;
 use crate::{NodeName, Port, Protocol, PublishMode, Sources};
 
+pub use forwards::{Forwards, HostService};
 pub use host::{Holders, HostAddress, HostAddresses, Interface, InterfaceChoice, InterfaceError};
 
 /// A node's part of the edge. Nodes store it as JSON, so later releases only add fields.
@@ -40,11 +42,15 @@ pub struct Floating {
     pub exclusion: Option<String>,
     /// The term with which this node takes the address from its holder, unless a term has reached that; 0 for none.
     pub move_term: u64,
+    /// The ports that an address of format 9 forwards.
     #[serde(default)]
     pub ports: ForwardedPorts,
-    /// Those of the services with such ports, by name.
+    /// The places of the services with such ports, by name.
     #[serde(default)]
     pub places: BTreeMap<String, Places>,
+    /// The services that it forwards. `None` in format 9: see [`Forwards::of_format_9`].
+    #[serde(default)]
+    pub forwards: Option<Forwards>,
 }
 
 impl Floating {
@@ -52,12 +58,15 @@ impl Floating {
     pub const DRAINED: &str = "it is drained";
     /// The exclusion with which its tasks are out of reach, too.
     pub const UNMATCHED: &str = "it does not meet the constraints";
-    /// The same, for a node that has joined.
+    /// The exclusion of a node that 0.10.0 has kept from an address.
     pub const WITHHELD: &str = "it would have opened a private port in host mode: to admit it, state the ports by `netctl address update --forward`";
 
     /// Whether the address may forward ports of a service to other nodes.
     #[must_use]
     pub fn may_forward(&self, service: &str) -> bool {
+        if let Some(forwards) = &self.forwards {
+            return forwards.services.contains_key(service);
+        }
         let places = self.places.get(service);
         places.is_some_and(|places| places.as_ref().is_none_or(|nodes| !nodes.is_empty()))
     }
@@ -130,7 +139,7 @@ impl OwnPorts {
     }
 }
 
-/// The ports in host mode that the holder of an address forwards to the tasks of other nodes.
+/// The ports in host mode that an address of format 9 forwards to the tasks of other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ForwardedPorts {
     /// None: the address is from before format 9.
@@ -141,19 +150,12 @@ pub enum ForwardedPorts {
 }
 
 impl ForwardedPorts {
-    pub const MAX: usize = 64;
-
     #[must_use]
     pub fn listed(&self) -> &[HostPort] {
         match self {
             Self::Listed(ports) => ports,
             Self::Unset | Self::All => &[],
         }
-    }
-
-    #[must_use]
-    pub fn contains(&self, port: HostPort) -> bool {
-        *self == Self::All || self.listed().contains(&port)
     }
 }
 

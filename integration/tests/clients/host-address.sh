@@ -1,4 +1,4 @@
-# The holder of an address forwards ports in host mode to other nodes.
+# The ports in host mode of the services that an address names answer on it, wherever their tasks run. Others never do.
 source "$(dirname "$0")/prelude.sh"
 make_cluster
 address=${NODE%.*}.50
@@ -24,7 +24,7 @@ services:
 END
 }
 deploy web ingress >&2
-deploy web host 2>&1 | grep 'does not reach shop_web' >&2
+deploy web host 2>&1 | grep 'does not forward 8200/tcp to shop_web' >&2
 netctl address rm "$address" >&2
 
 # Only n1 has the interface.
@@ -40,7 +40,7 @@ ip -n "$LAB-n1" link delete edge0
 docker run -d --name solo --stop-signal KILL -p 8300:8080 web:1 >&2
 create bare --network host --constraint node.hostname==n1 web:1
 runs bare 1
-netctl address create "$address" --constraint node.labels.edge!=no >&2
+netctl address create "$address" --constraint node.labels.edge!=no --forward late >&2
 is_warned() {
     netctl address move "$address" n1 && netctl address move "$address" n2 2>&1 | grep 'does not reach bare, solo'
 }
@@ -61,7 +61,7 @@ docker rm -f solo >&2
 netctl service rm bare >&2
 netctl address rm "$address" >&2
 
-# Services on different nodes share it, and one outside its constraints stays private.
+# Services on different nodes share it, and one that it does not name stays private on any holder.
 on_host() {
     create "$1" --publish "published=$2,target=8080,mode=host" "${@:3}" web:1
 }
@@ -74,32 +74,26 @@ runs admin 1
 runs twin 1
 runs proxy 3
 netctl node update --label-add edge=no n3 >&2
-netctl address create "$address" --constraint node.labels.edge!=no 2>warned >/dev/null
-grep 'does not reach the ports of.*admin' warned >&2
+refuses 'names no service' netctl address create "$address" --forward all
+refuses 'published by front, twin' netctl address create "$address" --forward 80
+netctl address create "$address" --constraint node.labels.edge!=no --forward front,8443 2>warned >/dev/null
+grep 'ports of admin, shop_web, twin in host mode do not answer' warned >&2
 netctl address move "$address" n1 >&2
 eventually page 80 "$address"
 refuses 'connect' page 80
 refuses 'connect' page 443 "$address"
-update admin --constraint-rm node.hostname==n3
-eventually page 443 "$address"
-prints n3 running admin '{{.Node}}'
-update admin --constraint-add node.role==worker
-# The leader has to list its nodes first.
-eventually grep -qs '"admin":\["n2"\]' n2/notes/edge.json
-refuses 'loses admin' on n2 swarm leave
-refuses 'loses admin' docker node promote n2
-update admin --constraint-add node.hostname==n3
-eventually refuses 'connect' page 443 "$address"
-refuses 'loses front' docker node update --label-add edge=no n2
-refuses 'only one of twin and front' docker node update --label-rm edge n3
+docker node update --label-rm edge n3 >&2
+eventually netctl address move "$address" n3
+eventually page 80 "$address"
+page 443 "$(ip -n "$LAB-n3" -4 -o address show eth0 | awk '{sub("/.*", "", $4); print $4; exit}')" >&2
+refuses 'connect' page 443 "$address"
 netctl service rm twin >&2
-refuses 'ports of admin in host mode answer' docker node update --label-rm edge n3
-netctl node update --label-rm edge n3 >&2
+netctl address update "$address" --forward front,proxy,admin >&2
 eventually page 443 "$address"
-netctl address update "$address" --forward 80,8443 &>said
-prints '*no longer forwards 443/tcp*' cat said
+netctl address update "$address" --forward front,proxy &>said
+prints '*no longer forwards admin:443/tcp*' cat said
 eventually refuses 'connect' page 443 "$address"
-refuses 'not a port' netctl address update "$address" --forward http
+netctl address move "$address" n1 >&2
 
 # No request fails while the proxy of each node restarts, or netd on the node of a task.
 until [[ -e stop ]]; do

@@ -376,11 +376,11 @@ fn a_restored_cluster_takes_only_the_addresses_that_are_free() -> Result<()> {
     })?;
     let [used, free] = [50, 51].map(|it| lab.underlay().host(it)[0]);
     let script = format!(
-        r#"netctl cluster init; netctl address create {used} --forward 443; netctl address create {free}
+        r#"netctl cluster init; netctl address create {used} --forward web:443; netctl address create {free}
         netctl address create 203.0.113.50 --mode all
         netctl cluster backup saved; netctl address rm {free}
         $netctl --socket {} cluster restore saved 2>warned; cat warned >&2
-        grep '{used} is left out.* with --forward 443/tcp' warned; grep 'takes address {free}' warned"#,
+        grep '{used} is left out.* with --forward web:443/tcp' warned; grep 'takes address {free}' warned"#,
         lab.socket("n2").display()
     );
     run_in(&lab, &script)?;

@@ -27,12 +27,12 @@ pub(crate) enum AddressVerb {
         /// Only nodes that meet this placement constraint, such as node.labels.edge==yes
         #[arg(long, value_name = "CONSTRAINT")]
         constraint: Vec<String>,
-        /// Ports in host mode that a holder without a task forwards to other nodes: all, none, or a list such as 443,53/udp
+        /// Services whose ports in host mode answer on the address, such as web,mail:25,dns:53/udp
         #[arg(
             long,
-            value_name = "PORTS",
+            value_name = "SERVICES",
             value_delimiter = ',',
-            default_value = "all"
+            default_value = "none"
         )]
         forward: Vec<String>,
         #[command(flatten)]
@@ -54,12 +54,12 @@ pub(crate) enum AddressVerb {
         #[command(flatten)]
         format: FormatArg,
     },
-    /// Change the ports in host mode that the holder of an address forwards to other nodes
+    /// Replace the list of services whose ports in host mode answer on an address
     Update {
         /// The floating address
         address: IpAddr,
-        /// all, none, or a list such as 443,53/udp; the holder's own ports answer anyway
-        #[arg(long, value_name = "PORTS", value_delimiter = ',', required = true)]
+        /// Services whose ports in host mode answer on the address, such as web,mail:25,dns:53/udp, or none
+        #[arg(long, value_name = "SERVICES", value_delimiter = ',', required = true)]
         forward: Vec<String>,
         #[command(flatten)]
         format: FormatArg,

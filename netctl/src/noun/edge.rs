@@ -18,6 +18,7 @@ impl Shown for FloatingAddress {
             standbys: vec![String::new()],
             faults: Vec::new(),
             is_settling: false,
+            services: vec![String::new()],
             ports: vec![String::new()],
             has_all_ports: true,
             notes: vec![String::new()],
@@ -43,8 +44,11 @@ impl Row for FloatingAddress {
             cell::shorten(cell::text(&self.notes.join("; ")), width),
             if self.has_all_ports {
                 "all".to_owned()
-            } else {
+            } else if self.services.is_empty() {
+                // A manager of 0.10.0 names only ports.
                 cell::shorten(cell::list(&self.ports), width)
+            } else {
+                cell::shorten(cell::list(&self.services), width)
             },
         ]
     }

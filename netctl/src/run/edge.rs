@@ -36,7 +36,7 @@ pub(super) async fn addresses(
                 },
                 interface,
                 constraints: constraint,
-                ports: ports(forward),
+                ports: Some(forwarded(forward)),
             };
             held(&client.create_address(&spec).await?, &format, out)
         }
@@ -56,7 +56,7 @@ pub(super) async fn addresses(
             format,
         } => {
             let update = AddressUpdate {
-                ports: ports(forward),
+                ports: Some(forwarded(forward)),
             };
             held(
                 &client.update_address(&address.to_string(), &update).await?,
@@ -108,12 +108,8 @@ pub(super) async fn blocks(
     }
 }
 
-fn ports(words: Vec<String>) -> Option<Vec<String>> {
-    match &words[..] {
-        [word] if word == "all" => None,
-        [word] if word == "none" => Some(Vec::new()),
-        _ => Some(words),
-    }
+fn forwarded(words: Vec<String>) -> Vec<String> {
+    if words == ["none"] { Vec::new() } else { words }
 }
 
 /// Shows where an address is. It is a failure if no node can take it.

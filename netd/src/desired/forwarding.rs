@@ -1,12 +1,15 @@
 //! Ports in host mode at floating addresses. A node without a ready task forwards them over the mesh.
 //!
-//! A service whose constraints exclude all eligible nodes of an address stays private.
+//! Only the services that an address names answer on it. A node closes the ports of its other tasks there, so that a
+//! failover exposes nothing.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use dataplane::{Published, Service};
-use model::edge::{Edge, Eligible};
+use model::edge::{Edge, Eligible, Floating, Forwards, HostPort, HostService};
 use model::persistent::OrdMap;
 use model::{BackendId, BackendState, Family, NodeName, PublishMode, ServiceName, Sources};
 use topology::{Frontend, FrontendKind};
@@ -32,6 +35,8 @@ enum Tier {
     Local,
     Remote,
     Draining,
+    /// The task is on this node, but the address does not forward its port.
+    Closed,
 }
 
 impl Forwarding {
@@ -77,92 +82,133 @@ impl Forwarding {
     fn best(&self, part: &Part<'_>) -> BTreeMap<Published, (Tier, Service)> {
         let mut best = BTreeMap::<_, (Tier, _)>::new();
         let (edge, eligible) = &self.input;
-        let addresses = edge
-            .addresses
-            .iter()
-            .filter_map(|(address, it)| Some((address, it, eligible.nodes.get(address)?)));
-        for (address, floating, nodes) in addresses {
-            let kind = FrontendKind::Published(Family::of(*address));
-            for name in &self.services {
+        for (address, floating) in &edge.addresses {
+            let forwards = self.forwards(part, *address, floating);
+            // Until the election has seen an address, the ports of the node's own servers are not known.
+            let is_kept = |port| {
+                !eligible.nodes.contains_key(address) || eligible.own_ports.kept.contains(&port)
+            };
+            for (name, frontend, port) in self.ports(part, *address) {
                 let service = &part.topology.services[name];
-                // A contested port is published under the name of its task.
-                let owner = name.as_str().split('.').next().unwrap_or_default();
-                let is_public = floating.places.get(owner).is_some_and(|places| {
-                    nodes
-                        .iter()
-                        .any(|node| places.iter().all(|it| it.contains(node.as_str())))
-                });
-                let admitted = |node: &NodeName| {
-                    eligible
-                        .clients
-                        .get(node)
-                        .filter(|_| is_public || nodes.contains(node))
+                let is_named = forwards.contains(owner(name), port)
+                    || frontend.scope.addresses.contains(address);
+                let found = if !is_named {
+                    let is_here = !part.topology.nearest(name, frontend, part.node).is_empty();
+                    (is_here && !forwards.has_holder_ports).then(|| {
+                        let closed = Service {
+                            handover: None,
+                            ..part.balanced(name, service, frontend, &[])
+                        };
+                        (Tier::Closed, closed)
+                    })
+                } else if is_kept(port) {
+                    None
+                } else {
+                    select(part, frontend, &eligible.clients).map(|(tier, clients, backends)| {
+                        let forwarded = Service {
+                            from: clients.iter().collect(),
+                            is_forwarded: true,
+                            ..part.balanced(name, service, frontend, &backends)
+                        };
+                        (tier, forwarded)
+                    })
                 };
-                for frontend in service
-                    .frontends
-                    .iter()
-                    .filter(|it| it.kind == kind && is_forwarded(it))
-                {
-                    let Some((port, protocol)) = frontend.port.filter(|it| {
-                        floating.ports.contains(*it) && !eligible.own_ports.kept.contains(it)
-                    }) else {
-                        continue;
-                    };
-                    let key = Published {
-                        address: *address,
-                        port: port.get(),
-                        protocol: protocol.number(),
-                    };
-                    if let Some((tier, clients, backends)) = select(part, frontend, admitted)
-                        && best.get(&key).is_none_or(|it| tier < it.0)
-                    {
-                        let from = clients.iter().collect();
-                        best.insert(
-                            key,
-                            (
-                                tier,
-                                Service {
-                                    from,
-                                    is_forwarded: true,
-                                    ..part.balanced(name, service, frontend, &backends)
-                                },
-                            ),
-                        );
-                    }
+                let key = Published {
+                    address: *address,
+                    port: port.0.get(),
+                    protocol: port.1.number(),
+                };
+                let is_better =
+                    |(tier, _): &(Tier, _)| best.get(&key).is_none_or(|(other, _)| tier < other);
+                if let Some(found) = found.filter(is_better) {
+                    best.insert(key, found);
                 }
             }
         }
         best
     }
+
+    /// The record of an address, which the leader stores only once the cluster has format 10.
+    fn forwards<'a>(
+        &self,
+        part: &Part<'_>,
+        address: IpAddr,
+        floating: &'a Floating,
+    ) -> Cow<'a, Forwards> {
+        if let Some(forwards) = &floating.forwards {
+            return Cow::Borrowed(forwards);
+        }
+        let eligible = self.input.1.nodes.get(&address).into_iter().flatten();
+        let eligible = eligible.map(NodeName::as_str).collect();
+        let services = self.ports(part, address).map(|(name, frontend, port)| {
+            let nodes = frontend.backends.iter().map(|id| node_of(part, *id));
+            HostService {
+                name: owner(name),
+                ports: vec![port],
+                nodes: nodes.map(NodeName::as_str).collect(),
+            }
+        });
+        let converted =
+            Forwards::of_format_9(&floating.ports, &floating.places, &eligible, services);
+        Cow::Owned(converted)
+    }
+
+    /// The ports in host mode that could answer on an address.
+    fn ports<'a>(
+        &'a self,
+        part: &'a Part<'_>,
+        address: IpAddr,
+    ) -> impl Iterator<Item = (&'a ServiceName, &'a Frontend, HostPort)> {
+        self.services.iter().flat_map(move |name| {
+            let frontends = part.topology.services[name].frontends.iter();
+            frontends
+                .filter(move |frontend| is_of_service(frontend) && covers(frontend, address))
+                .filter_map(move |frontend| Some((name, frontend, frontend.port?)))
+        })
+    }
+}
+
+/// The name of a service in the cluster. A contested port is published under the name of its task.
+fn owner(name: &ServiceName) -> &str {
+    name.as_str().split('.').next().unwrap_or_default()
 }
 
 /// Other nodes do not know a standalone container, whose ports name its node.
-fn is_forwarded(frontend: &Frontend) -> bool {
+fn is_of_service(frontend: &Frontend) -> bool {
     let scope = &frontend.scope;
     scope.mode == PublishMode::Host && scope.nodes.is_empty() && !scope.from.is_loopback()
 }
 
+fn covers(frontend: &Frontend, address: IpAddr) -> bool {
+    let stated = &frontend.scope.addresses;
+    let is_meant = |stated: &IpAddr| *stated == address || stated.is_unspecified();
+    frontend.kind == FrontendKind::Published(Family::of(address))
+        && (stated.is_empty() || stated.iter().any(is_meant))
+}
+
+fn node_of<'a>(part: &Part<'a>, backend: BackendId) -> &'a NodeName {
+    let endpoint = &part.topology.backends[&backend].endpoint;
+    &part.topology.endpoints[endpoint].task.node
+}
+
 /// The best tier of a frontend, with the clients that its node admits, and the backends of all nodes that admit the same.
-fn select<'a>(
+fn select(
     part: &Part<'_>,
     frontend: &Frontend,
-    admitted: impl Fn(&NodeName) -> Option<&'a Sources>,
+    clients_of_nodes: &BTreeMap<NodeName, Sources>,
 ) -> Option<(Tier, Sources, Vec<BackendId>)> {
-    let eligible = Vec::from_iter(frontend.backends.iter().filter_map(|id| {
-        let backend = &part.topology.backends[id];
-        let node = &part.topology.endpoints[&backend.endpoint].task.node;
-        let tier = match (backend.state == BackendState::Ready, node == part.node) {
+    let ranked = Vec::from_iter(frontend.backends.iter().filter_map(|id| {
+        let node = node_of(part, *id);
+        let is_ready = part.topology.backends[id].state == BackendState::Ready;
+        let tier = match (is_ready, node == part.node) {
             (true, true) => Tier::Local,
             (true, false) => Tier::Remote,
             (false, _) => Tier::Draining,
         };
-        Some((
-            tier,
-            admitted(node)?.intersection(&frontend.scope.from)?,
-            *id,
-        ))
+        let clients = clients_of_nodes.get(node)?;
+        Some((tier, clients.intersection(&frontend.scope.from)?, *id))
     }));
-    let (tier, clients, _) = eligible.iter().min()?;
-    let backends = eligible.iter().filter(|it| it.1 == *clients).map(|it| it.2);
-    Some((*tier, clients.clone(), backends.collect()))
+    let (tier, clients, _) = ranked.iter().min()?;
+    let alike = ranked.iter().filter(|(_, others, _)| others == clients);
+    Some((*tier, clients.clone(), alike.map(|(.., id)| *id).collect()))
 }

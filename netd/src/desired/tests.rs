@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use dataplane::policy::Peer;
 use dataplane::*;
-use model::edge::{Edge, Eligible, ForwardedPorts};
+use model::edge::{Edge, Eligible, Floating, ForwardedPorts, Forwards};
 
 use super::entries::algorithm;
 use super::*;
@@ -176,7 +176,7 @@ fn other_nodes_reach_the_task_of_a_host_port_only_if_its_list_has_them() {
 }
 
 #[test]
-fn a_node_without_a_task_forwards_a_host_port_unless_the_service_excludes_all_eligible_nodes() {
+fn a_host_port_answers_on_an_address_only_if_that_names_it() {
     let text = include_str!("../topology_file/tests/cluster.toml")
         .replace("algorithm = \"rr\"", "mode = \"host\"");
     let [both, remote] =
@@ -194,28 +194,51 @@ fn a_node_without_a_task_forwards_a_host_port_unless_the_service_excludes_all_el
         clients: clients.into(),
         ..Eligible::default()
     });
-    for (topology, ports, place, is_forwarded) in [
-        (&remote, ForwardedPorts::All, None, true),
-        (&both, ForwardedPorts::All, None, false),
-        (&remote, ForwardedPorts::All, Some("n1"), true),
-        (&remote, ForwardedPorts::All, Some("n2"), false),
-        (&remote, ForwardedPorts::Unset, None, false),
+    let named = |service: &str, ports: &[i64]| {
+        let tcp = |port: &i64| ((*port).try_into().unwrap(), model::Protocol::Tcp);
+        let forwards = Forwards {
+            services: [(service.to_owned(), ports.iter().map(tcp).collect())].into(),
+            has_holder_ports: false,
+        };
+        Floating {
+            forwards: Some(forwards),
+            ..Floating::default()
+        }
+    };
+    let of_format_9 = |ports, place: &str| Floating {
+        ports,
+        places: [("web".to_owned(), Some([place.to_owned()].into()))].into(),
+        ..Floating::default()
+    };
+    // Without an entry, the node answers as on its own addresses. An entry without backends refuses clients.
+    let (forwarded, closed) = (Some((1, Some(8))), Some((0, None)));
+    for (topology, floating, expected) in [
+        (&remote, named("web", &[]), forwarded),
+        (&remote, named("web", &[8080]), forwarded),
+        (&remote, named("web", &[8081]), None),
+        (&remote, named("other", &[]), None),
+        (&both, named("web", &[]), None),
+        (&both, named("web", &[8081]), closed),
+        (&both, named("other", &[]), closed),
+        (&remote, of_format_9(ForwardedPorts::All, "n1"), forwarded),
+        (&remote, of_format_9(ForwardedPorts::All, "n2"), None),
+        (&remote, of_format_9(ForwardedPorts::Unset, "n1"), None),
+        (&both, of_format_9(ForwardedPorts::All, "n2"), None),
+        (&both, of_format_9(ForwardedPorts::Unset, "n1"), None),
     ] {
-        let mut edge = Edge::default();
-        let floating = edge.addresses.entry(key.address).or_default();
-        floating.ports = ports;
-        floating
-            .places
-            .insert("web".to_owned(), place.map(|it| [it.to_owned()].into()));
+        let edge = Edge {
+            addresses: [(key.address, floating.clone())].into(),
+            ..Edge::default()
+        };
         translator.set_forwarding((edge.into(), eligible.clone()));
         let desired = translator
             .update(topology, &PolicyInput::default())
             .unwrap();
-        let found = desired
-            .published
-            .get(&key)
-            .map(|it| (it.backends.len(), it.from[0].prefix()));
-        assert_eq!(found, is_forwarded.then_some((1, 8)));
+        let found = desired.published.get(&key).map(|service| {
+            let clients = service.from.first().map(|clients| clients.prefix());
+            (service.backends.len(), clients)
+        });
+        assert_eq!(found, expected, "{floating:?}");
         assert!(translator.audit()());
     }
 }

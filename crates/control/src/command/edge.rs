@@ -2,7 +2,6 @@
 
 pub(super) mod holders;
 pub(super) mod ports;
-pub(super) mod reach;
 
 use std::net::IpAddr;
 use std::time::Duration;

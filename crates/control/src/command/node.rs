@@ -166,7 +166,6 @@ pub fn update_node(
         }
         super::volume::forget_failures(draft, id);
     }
-    super::edge::ports::admit_changed(draft, &node, &next);
     draft.change(id, |node: &mut Node| node.spec = spec);
     Ok(())
 }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnetwork::IpNetwork;
-use model::Id;
-use model::edge::{ForwardedPorts, Places};
-use model::spec::{Constraint, ServiceSpec};
+use model::edge::{ForwardedPorts, Forwards, HostPort, Places};
+use model::spec::Constraint;
+use model::{Id, PublishMode};
 use serde::{Deserialize, Serialize};
 
-use super::Meta;
+use super::{Meta, Service};
 use crate::Time;
 
 /// The edge. There is at most one, with the identifier [`Self::ID`]; every node gets it whole.
@@ -59,23 +59,40 @@ pub struct FloatingAddress {
     pub constraints: Vec<Constraint>,
     /// During a move its target, and the term with which that takes the address.
     pub moved: Option<(Id, u64)>,
+    /// In format 9, the ports in host mode that it forwards.
     #[serde(default)]
     pub ports: ForwardedPorts,
-    /// Those of the services with such ports, by name.
+    /// In format 9, the places of the services with such ports, by name.
     #[serde(default)]
     pub places: BTreeMap<String, Places>,
-    /// The nodes with which it would forward to a private service, and that no command has admitted.
+    /// The nodes that 0.10.0 has kept from it, since they have a private service. The next `address update` admits them.
     #[serde(default)]
     pub withheld: BTreeSet<Id>,
-    /// The nodes that are known to have had an interface for it. Their return is no news.
+    /// In format 9, the nodes that are known to have had an interface for it.
     #[serde(default)]
     pub connected: BTreeSet<Id>,
+    /// The services whose ports in host mode answer on it; `None` in format 9.
+    #[serde(default)]
+    pub forwards: Option<Forwards>,
 }
 
 impl FloatingAddress {
-    /// Whether it forwards a port of a service.
-    #[must_use]
-    pub fn forwards(&self, spec: &ServiceSpec) -> bool {
-        spec.public_host_ports().any(|it| self.ports.contains(it))
+    /// Whether nodes may forward a port of a service. In format 9, that also depends on the service's nodes.
+    pub(crate) fn may_forward(&self, service: &str, port: HostPort) -> bool {
+        match &self.forwards {
+            Some(forwards) => forwards.contains(service, port),
+            None => self.ports == ForwardedPorts::All || self.ports.listed().contains(&port),
+        }
+    }
+}
+
+impl Service {
+    /// The ports in host mode that an address could forward, with stated and with automatic numbers. A port may repeat.
+    pub(crate) fn host_ports(&self) -> impl Iterator<Item = HostPort> {
+        let automatic = self.endpoint.ports.iter().filter(|port| {
+            port.spec.mode == PublishMode::Host && !self.spec.clients(&port.spec).is_loopback()
+        });
+        let automatic = automatic.map(|port| (port.port, port.spec.protocol));
+        self.spec.public_host_ports().chain(automatic)
     }
 }

@@ -2,7 +2,6 @@
 
 mod claims;
 pub(super) mod departure;
-pub(crate) mod interfaces;
 pub(super) mod restore;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,11 +9,11 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use api::{Accepted, AddressMode, AddressSpec, AddressUpdate, FloatingAddress};
+use control::command::Exposure;
 use control::{Edge, Node, Service, State, command};
 use dataplane::floating::reaches_any;
 use gossip::floating::{MOVE_LEAD, Stance};
-use model::edge::{ForwardedPorts, port_names};
-use model::spec::ServiceSpec;
+use model::edge::{Floating, ForwardedPorts, port_names};
 use model::steering::Prefer;
 use model::{Algorithm, PublishMode};
 use tokio::task::spawn_blocking;
@@ -34,7 +33,7 @@ pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<FloatingAddress>, Refus
     Ok(all
         .map(|(address, it)| {
             let claims = Claims::of(agent, *address);
-            let mut wire = wire(*address, it, &claims);
+            let mut wire = wire(&state, (*address, it), &claims);
             wire.notes
                 .extend(port_notes(&state, (*address, it), &claims));
             wire
@@ -48,7 +47,12 @@ pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
     let faults = addresses.into_iter().flat_map(|(address, spec)| {
         let claims = Claims::of(agent, address);
         let vacancy = claims.holders().next().is_none().then(|| {
-            let notes = wire(address, &control::FloatingAddress::default(), &claims).notes;
+            let notes = wire(
+                &State::default(),
+                (address, &control::FloatingAddress::default()),
+                &claims,
+            )
+            .notes;
             [
                 vec!["no node that this one hears holds it".to_owned()],
                 notes,
@@ -69,25 +73,6 @@ pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
 pub(super) fn reports(agent: &Handle, state: &State) -> BTreeMap<IpAddr, command::AddressReport> {
     let all = state.all::<Edge>().flat_map(|it| it.addresses.keys());
     all.map(|it| (*it, Claims::of(agent, *it).report()))
-        .collect()
-}
-
-/// Warnings of the addresses at which these services may not answer.
-pub(super) fn reach_warnings(agent: &Handle, state: &State, specs: &[ServiceSpec]) -> Vec<String> {
-    let reports = reports(agent, state);
-    let closed = specs
-        .iter()
-        .filter(|it| !it.endpoint.ports.is_empty() && state.ingress().is_none());
-    let closed = closed.map(|it| {
-        format!(
-            "the ports of {} stay closed until there is an ingress network",
-            it.name
-        )
-    });
-    specs
-        .iter()
-        .flat_map(|it| command::reach_warnings(state, it, &reports))
-        .chain(closed)
         .collect()
 }
 
@@ -151,21 +136,28 @@ pub(crate) async fn update(
     update: &AddressUpdate,
 ) -> Result<FloatingAddress, Refusal> {
     let (manager, address) = (agent.manager()?, read(name)?);
-    let ports = read_ports(update.ports.as_deref())?;
+    // An update without a list asks for all ports.
+    let entries = update
+        .ports
+        .clone()
+        .unwrap_or_else(|| vec!["all".to_owned()]);
     let before = manager.latest().await?;
-    manager
-        .command(|draft| command::set_address_ports(draft, address, ports.clone()))
+    let stored = manager
+        .command(|draft| command::set_forwards(draft, address, &entries))
         .await?;
-    let (stored, claims) = interfaces::admit(agent, address).await?;
-    let mut warnings = port_warnings(&manager.state(), address, &stored, &claims);
-    let mut exposed = command::new_exposures(&before, address, &stored);
-    exposed.retain(|it| !warnings.contains(it));
-    warnings.extend(
-        exposed
-            .into_iter()
-            .chain(dropped_ports(&before, address, &ports)),
-    );
-    let silent = super::gather::silent_nodes(agent, &manager.state()).await;
+    let withheld = Stance::Unfit(Floating::WITHHELD.to_owned());
+    let claims = Claims::wait(agent, address, |claims| {
+        !stored.withheld.is_empty()
+            || claims
+                .alive
+                .iter()
+                .all(|(_, claim)| claim.stance != withheld)
+    })
+    .await;
+    let state = manager.state();
+    let mut warnings = port_notes(&state, (address, &stored), &claims);
+    warnings.extend(dropped_ports(&before, (address, &stored)));
+    let silent = super::gather::silent_nodes(agent, &state).await;
     if !silent.is_empty() {
         warnings.push(format!(
             "nodes that do not answer forward the earlier ports until managers reach them: {silent}"
@@ -173,23 +165,23 @@ pub(crate) async fn update(
     }
     claims.confirm(FloatingAddress {
         warnings,
-        ..wire(address, &stored, &claims)
+        ..wire(&state, (address, &stored), &claims)
     })
 }
 
-/// A warning of the published ports that a new list lacks: it replaces the old one.
-fn dropped_ports(state: &State, address: IpAddr, next: &ForwardedPorts) -> Option<String> {
-    let now = &state
-        .all::<Edge>()
-        .find_map(|it| it.addresses.get(&address))?
-        .ports;
-    let published = state
-        .all::<Service>()
-        .flat_map(|it| it.spec.public_host_ports());
-    let dropped =
-        BTreeSet::from_iter(published.filter(|it| now.contains(*it) && !next.contains(*it)));
-    let names = port_names(dropped.iter().take(ForwardedPorts::MAX)).join(", ");
-    (!names.is_empty()).then(|| format!("address {address} no longer forwards {names}"))
+/// A warning of the ports that a new list lacks: it replaces the old one.
+fn dropped_ports(
+    before: &State,
+    (address, next): (IpAddr, &control::FloatingAddress),
+) -> Option<String> {
+    let earlier = before.get::<Edge>(Edge::ID)?.addresses.get(&address)?;
+    let [earlier, next] = [earlier, next].map(|form| Exposure::of(before, address, form).ports());
+    let dropped = earlier.difference(&next);
+    let names = Vec::from_iter(
+        dropped.map(|(service, (port, protocol))| format!("{service}:{port}/{protocol}")),
+    );
+    (!names.is_empty())
+        .then(|| format!("address {address} no longer forwards {}", names.join(", ")))
 }
 
 fn port_notes(
@@ -204,32 +196,13 @@ fn port_notes(
         "no published port answers on it, since no ingress network has a subnet of its family"
             .to_owned()
     });
+    let exposure = Exposure::of(state, address, stored);
     family
         .into_iter()
-        .chain(command::unreached_services(
-            state,
-            (address, stored),
-            &report,
-        ))
-        .chain(command::withheld_ports(state, &report))
-        .chain(command::local_servers(state, stored, &report))
+        .chain(exposure.notes())
+        .chain(command::kept_ports(&exposure, &report))
+        .chain(command::local_servers(state, (address, stored), &report))
         .collect()
-}
-
-fn port_warnings(
-    state: &State,
-    address: IpAddr,
-    stored: &control::FloatingAddress,
-    claims: &Claims,
-) -> Vec<String> {
-    if stored.ports == ForwardedPorts::Unset {
-        return vec![format!(
-            "address {address} forwards no ports in host mode: after the upgrade, see `netctl address update --forward`"
-        )];
-    }
-    let mut warnings = command::address_warnings(state, address, stored);
-    warnings.extend(port_notes(state, (address, stored), claims));
-    warnings
 }
 
 /// Runs the second command of an operation also when its client has gone.
@@ -261,14 +234,11 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Creation
     };
     // No node asks a link about a routed address. Anycast, and a move from another server, begin with one that is in use.
     let is_in_use = answers_pings(address).await;
-    let ports = read_ports(spec.ports.as_deref())?;
     let creating = manager.command(|draft| {
         command::create_address(draft, address, stored.clone())?;
-        command::set_address_ports(draft, address, ports.clone())
+        command::set_forwards(draft, address, spec.ports.as_deref().unwrap_or_default())
     });
-    creating.await?;
-    Claims::wait(agent, address, |it| it.is_complete).await;
-    let (stored, _) = interfaces::admit(agent, address).await?;
+    let stored = creating.await?;
     let is_settled = |it: &Claims| {
         it.is_complete && !it.awaits_hook() && (it.holders().next().is_some() || it.is_hopeless())
     };
@@ -292,14 +262,15 @@ async fn create_or_undo(agent: &ThisNode, spec: &AddressSpec) -> Result<Creation
     let warning = format!(
         "another machine answers pings to {address}, and nodes do not reach it any more: unless that is intended, run `netctl address rm {address}`"
     );
+    let state = manager.state();
     let created = claims.confirm(FloatingAddress {
         warnings: [
             Vec::from_iter(is_in_use.then_some(warning)),
             Vec::from_iter(claims.unequal_settings()),
-            port_warnings(&manager.state(), address, &stored, &claims),
+            port_notes(&state, (address, &stored), &claims),
         ]
         .concat(),
-        ..wire(address, &stored, &claims)
+        ..wire(&state, (address, &stored), &claims)
     })?;
     Ok(Creation::Done(created.into()))
 }
@@ -390,7 +361,7 @@ async fn hand_over(
                 .chain(containers)
                 .chain(resets(&manager.state())),
         ),
-        ..wire(address, &stored, &claims)
+        ..wire(&state, (address, &stored), &claims)
     };
     if has_moved(&claims) && now.holders.contains(&target) {
         return claims.confirm(now);
@@ -479,25 +450,13 @@ fn read(text: &str) -> Result<IpAddr, Refusal> {
     text.parse().map_err(refusal)
 }
 
-fn read_ports(texts: Option<&[String]>) -> Result<ForwardedPorts, Refusal> {
-    let Some(texts) = texts else {
-        return Ok(ForwardedPorts::All);
-    };
-    let port = |text: &str| {
-        let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-        Some((
-            number.parse::<i64>().ok()?.try_into().ok()?,
-            protocol.parse().ok()?,
-        ))
-    };
-    let ports = texts.iter().map(|it| {
-        port(it)
-            .ok_or_else(|| Refusal::Unusable(format!("`{it}` is not a port such as 443 or 53/udp")))
-    });
-    ports.collect::<Result<_, _>>().map(ForwardedPorts::Listed)
-}
-
-fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> FloatingAddress {
+fn wire(
+    state: &State,
+    (address, stored): (IpAddr, &control::FloatingAddress),
+    claims: &Claims,
+) -> FloatingAddress {
+    let exposure = Exposure::of(state, address, stored);
+    let ports = BTreeSet::from_iter(exposure.ports().into_iter().map(|(_, port)| port));
     let mut wire = FloatingAddress {
         address,
         mode: if stored.is_on_all {
@@ -510,7 +469,8 @@ fn wire(address: IpAddr, stored: &control::FloatingAddress, claims: &Claims) -> 
         holders: Vec::new(),
         standbys: Vec::new(),
         notes: claims.faults(stored.is_on_all),
-        ports: port_names(stored.ports.listed()),
+        services: exposure.forwards.entries(),
+        ports: port_names(&ports),
         has_all_ports: stored.ports == ForwardedPorts::All,
         warnings: Vec::new(),
         is_settling: claims.awaits_hook(),

@@ -4,8 +4,8 @@ use control::State;
 use control::command::{Observed, Origin};
 use model::spec::ServiceSpec;
 
+use super::swarm_claims;
 use super::volume::existing;
-use super::{address, swarm_claims};
 use crate::ThisNode;
 
 #[derive(Debug)]
@@ -31,13 +31,15 @@ pub(super) async fn observe(
     let existing = existing::find(agent, state, specs).await;
     let mut warnings = existing.warnings;
     warnings.extend(silent);
-    for spec in specs {
-        warnings.extend(address::reach_warnings(
-            agent,
-            state,
-            std::slice::from_ref(spec),
-        ));
-    }
+    let closed = specs
+        .iter()
+        .filter(|spec| !spec.endpoint.ports.is_empty() && state.ingress().is_none());
+    warnings.extend(closed.map(|spec| {
+        format!(
+            "the ports of {} stay closed until there is an ingress network",
+            spec.name
+        )
+    }));
     Observation {
         observed: Observed {
             copies: existing.copies,

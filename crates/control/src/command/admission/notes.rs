@@ -70,7 +70,6 @@ fn of_settings(state: &State, spec: &ServiceSpec, files: Option<&[ServiceSpec]>)
     ];
     let shared_ports = [
         edge::ports::warnings(state, spec, files.unwrap_or_default()),
-        edge::reach::warnings(state, spec),
         standalone::warnings(state, spec),
     ];
     [

@@ -1,384 +1,285 @@
-//! The ports in host mode that addresses forward, and warnings of servers that compete for one.
+//! The services whose ports in host mode an address forwards. Only a command changes that record.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use model::Id;
-use model::edge::{ForwardedPorts, HostPort, port_names};
+use model::edge::{ForwardedPorts, Forwards, HostPort, port_names};
 use model::spec::ServiceSpec;
+use model::{PublishMode, ServiceName};
 
 use super::{BadEdge, change};
 use crate::command::CommandError;
-use crate::constraint::meets;
 use crate::draft::Draft;
+use crate::format9;
 use crate::object::{Edge, FloatingAddress, Node, NodeContainers, Service, StandalonePort};
 use crate::state::State;
 
-/// Replaces the ports of an address, and returns it.
+/// Most services that one message names.
+const MAX_NAMES: usize = 20;
+
+/// Replaces the services that an address forwards, and returns the address. An entry is `web`, `mail:25`, or a port such
+/// as `53/udp`, which stands for the service that publishes it now.
 ///
 /// # Errors
-/// When it does not exist, or there are too many ports.
-pub fn set_address_ports(
+/// When the address does not exist, an entry names no single service, or the cluster's format cannot store the list.
+pub fn set_forwards(
     draft: &mut Draft,
     address: IpAddr,
-    ports: ForwardedPorts,
+    entries: &[String],
 ) -> Result<FloatingAddress, CommandError> {
-    if ports.listed().len() > ForwardedPorts::MAX {
+    if entries.len() > Forwards::MAX {
         return Err(CommandError::Limit {
             owner: "an address",
-            limit: ForwardedPorts::MAX as u64,
-            what: "ports",
-            wanted: ports.listed().len() as u64,
+            limit: Forwards::MAX as u64,
+            what: "forwarded services and ports",
+            wanted: entries.len() as u64,
         });
     }
+    let mut forwards = Forwards::default();
+    let mut whole = Vec::new();
+    for entry in entries {
+        match read_entry(draft, entry)? {
+            (service, Some(port)) => forwards.services.entry(service).or_default().extend([port]),
+            (service, None) => whole.push((service, BTreeSet::new())),
+        }
+    }
+    forwards.services.extend(whole);
+    let has_record = draft.has_format_10();
+    if !has_record && !entries.is_empty() {
+        return Err(BadEdge::ForwardDuringUpgrade.into());
+    }
     change(draft, |edge| {
-        let it = edge
-            .addresses
-            .get_mut(&address)
-            .ok_or(BadEdge::NoAddress(address))?;
-        it.ports = ports;
-        Ok(it.clone())
+        let known = edge.addresses.get_mut(&address);
+        let floating = known.ok_or(BadEdge::NoAddress(address))?;
+        if has_record {
+            floating.forwards = Some(forwards);
+            floating.withheld.clear();
+        } else {
+            floating.ports = ForwardedPorts::Listed(Vec::new());
+            floating.places.clear();
+        }
+        Ok(floating.clone())
     })
 }
 
-/// Records that the nodes with these names have an interface for an address, and returns those.
-///
-/// # Errors
-/// When it does not exist.
-pub fn connect_nodes(
-    draft: &mut Draft,
-    address: IpAddr,
-    names: &BTreeSet<String>,
-) -> Result<BTreeSet<Id>, CommandError> {
-    let nodes = draft
-        .all::<Node>()
-        .filter(|node| node.is_present() && names.contains(&node.description.hostname));
-    let nodes = BTreeSet::from_iter(nodes.map(|it| it.id));
-    change(draft, |edge| {
-        let it = edge
-            .addresses
-            .get_mut(&address)
-            .ok_or(BadEdge::NoAddress(address))?;
-        it.connected.extend(&nodes);
-        Ok(nodes)
-    })
-}
-
-/// As [`connect_nodes`], and admits the withheld ones among them. Returns the address.
-///
-/// # Errors
-/// When it does not exist.
-pub fn admit_nodes(
-    draft: &mut Draft,
-    address: IpAddr,
-    names: &BTreeSet<String>,
-) -> Result<FloatingAddress, CommandError> {
-    let nodes = connect_nodes(draft, address, names)?;
-    change(draft, |edge| {
-        let it = edge
-            .addresses
-            .get_mut(&address)
-            .ok_or(BadEdge::NoAddress(address))?;
-        it.withheld.retain(|it| !nodes.contains(it));
-        Ok(it.clone())
-    })
-}
-
-/// Takes a node for connected if a command makes it eligible, and so shows the services that this opens.
-/// Until then gossip does not tell whether it has a named interface.
-pub(in crate::command) fn admit_changed(draft: &mut Draft, before: &Node, next: &Node) {
-    let is_opened = |floating: &FloatingAddress| {
-        floating.interface.is_some()
-            && !floating.admits(before)
-            && floating.admits(next)
-            && specs(draft)
-                .any(|it| floating.forwards(it) && meets(next, &it.task.placement.constraints))
+/// The service that an entry names, and its port if it names one.
+fn read_entry(state: &State, entry: &str) -> Result<(String, Option<HostPort>), BadEdge> {
+    let bad = || BadEdge::Forward(entry.to_owned());
+    let name = |text: &str| match text.parse::<ServiceName>() {
+        Ok(name) if !text.contains('.') => Ok(name.to_string()),
+        Ok(_) | Err(_) => Err(bad()),
     };
-    let opened = Vec::from_iter(
-        addresses(draft)
-            .filter(|it| is_opened(it.floating))
-            .map(|it| it.address),
-    );
-    for address in opened {
-        draft.change(Edge::ID, |edge: &mut Edge| {
-            edge.addresses
-                .entry(address)
-                .and_modify(|it| it.connected.extend([next.id]));
-        });
+    if let Some((service, port)) = entry.split_once(':') {
+        return Ok((name(service)?, Some(read_port(port).ok_or_else(bad)?)));
+    }
+    let publishing = |is_meant: &dyn Fn(HostPort) -> bool| {
+        let all = state.all::<Service>();
+        let meant = all.filter(|service| service.host_ports().any(is_meant));
+        BTreeSet::from_iter(meant.map(|service| service.spec.name.as_str()))
+    };
+    if entry == "all" {
+        return Err(BadEdge::ForwardAll(list(publishing(&|_| true))));
+    }
+    if entry == "none" {
+        return Err(bad());
+    }
+    if !entry.starts_with(|first: char| first.is_ascii_digit())
+        || entry.contains(char::is_alphabetic) && !entry.contains('/')
+    {
+        return Ok((name(entry)?, None));
+    }
+    let port = read_port(entry).ok_or_else(bad)?;
+    let services = publishing(&|published| published == port);
+    match services.first() {
+        Some(service) if services.len() == 1 => Ok(((*service).to_owned(), Some(port))),
+        Some(_) => Err(BadEdge::SharedPort(entry.to_owned(), list(services))),
+        None => Err(BadEdge::VacantPort(entry.to_owned())),
     }
 }
 
-/// Warnings of the addresses at which a service shares a port with another server.
+fn read_port(text: &str) -> Option<HostPort> {
+    let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    let number = number.parse::<i64>().ok()?.try_into().ok()?;
+    Some((number, protocol.parse().ok()?))
+}
+
+fn list(names: BTreeSet<&str>) -> String {
+    let more = (names.len() > MAX_NAMES).then_some("…");
+    Vec::from_iter(names.into_iter().take(MAX_NAMES).chain(more)).join(", ")
+}
+
+/// What an address exposes of the cluster's services.
+#[derive(Debug)]
+pub struct Exposure<'a> {
+    state: &'a State,
+    address: IpAddr,
+    floating: &'a FloatingAddress,
+    pub forwards: Cow<'a, Forwards>,
+}
+
+impl<'a> Exposure<'a> {
+    #[must_use]
+    pub fn of(state: &'a State, address: IpAddr, floating: &'a FloatingAddress) -> Self {
+        let forwards = match &floating.forwards {
+            Some(forwards) => Cow::Borrowed(forwards),
+            None => Cow::Owned(format9::addresses::forwards(state, address, floating)),
+        };
+        Self {
+            state,
+            address,
+            floating,
+            forwards,
+        }
+    }
+
+    /// The ports that the address forwards now, each with its service.
+    #[must_use]
+    pub fn ports(&self) -> BTreeSet<(&'a str, HostPort)> {
+        let names = self.forwards.services.keys();
+        let services = names.filter_map(|name| self.state.named::<Service>(name));
+        let all = services.flat_map(|service| {
+            let name = service.spec.name.as_str();
+            service.host_ports().map(move |port| (name, port))
+        });
+        all.filter(|(name, port)| self.forwards.contains(name, *port))
+            .collect()
+    }
+
+    /// Whether the address leaves out a port that a service publishes on all addresses of its nodes.
+    pub(super) fn leaves_out(&self, spec: &ServiceSpec) -> bool {
+        let mut ports = spec.endpoint.ports.iter();
+        ports.any(|port| {
+            let is_forwarded = match port.published {
+                Some(number) => self
+                    .forwards
+                    .contains(spec.name.as_str(), (number, port.protocol)),
+                None => self.forwards.services.contains_key(spec.name.as_str()),
+            };
+            port.mode == PublishMode::Host
+                && port.addresses.is_empty()
+                && !spec.clients(port).is_loopback()
+                && !is_forwarded
+        })
+    }
+
+    /// Notes on the services that the address leaves out, on entries without a port, and on ports with two servers.
+    #[must_use]
+    pub fn notes(&self) -> Vec<String> {
+        let (address, ports) = (self.address, self.ports());
+        let mut notes = Vec::new();
+        let specs = || self.state.all::<Service>().map(|service| &service.spec);
+        let left_out = specs().filter(|spec| self.leaves_out(spec));
+        let left_out = list(left_out.map(|spec| spec.name.as_str()).collect());
+        if !left_out.is_empty() {
+            let effect = if self.forwards.has_holder_ports {
+                "answer only while their task is on the holder"
+            } else {
+                "do not answer on the address"
+            };
+            notes.push(format!(
+                "ports of {left_out} in host mode {effect}: see `netctl address update {address} --forward`"
+            ));
+        }
+        let mut vacant = (*self.forwards).clone();
+        vacant.services.retain(|service, named| {
+            let is_whole = named.is_empty();
+            named.retain(|port| !ports.contains(&(service.as_str(), *port)));
+            !named.is_empty() || is_whole && ports.iter().all(|(name, _)| name != service)
+        });
+        if !vacant.services.is_empty() {
+            let entries = vacant.entries().join(", ");
+            notes.push(format!("no port in host mode matches {entries} yet"));
+        }
+        let forwarded =
+            specs().filter(|spec| self.forwards.services.contains_key(spec.name.as_str()));
+        notes.extend(forwarded.filter_map(|spec| self.rival(spec, &[])));
+        notes
+    }
+
+    /// A warning if another server has a port that the address forwards to a service. `coming` are services of the same deploy.
+    fn rival(&self, spec: &ServiceSpec, coming: &'a [ServiceSpec]) -> Option<String> {
+        let name = spec.name.as_str();
+        let own = spec.public_host_ports();
+        let own = BTreeSet::from_iter(own.filter(|port| self.forwards.contains(name, *port)));
+        own.first()?;
+        let of_coming = coming.iter().flat_map(|other| {
+            let ports = other.public_host_ports();
+            ports.map(|port| (other.name.as_str(), port))
+        });
+        let of_services = self.ports().into_iter().chain(of_coming);
+        let (rival, (port, protocol)) = of_services
+            .filter(|(other, port)| *other != name && self.forwards.contains(other, *port))
+            .chain(self.container_ports())
+            .find(|(_, port)| own.contains(port))?;
+        Some(format!(
+            "address {} serves {port}/{protocol} of only one of {name} and {rival}: give one of them another port",
+            self.address
+        ))
+    }
+
+    /// A warning if an update moves a service from ports that answer on the address to one that does not.
+    fn lost_port(&self, present: &ServiceSpec, spec: &ServiceSpec) -> Option<String> {
+        let (name, address) = (spec.name.as_str(), self.address);
+        let known = BTreeSet::from_iter(present.public_host_ports());
+        let mut ports = present.endpoint.ports.iter();
+        let has_answered = ports.any(|port| port.mode == PublishMode::Ingress)
+            || known.iter().any(|port| self.forwards.contains(name, *port));
+        let new = spec
+            .public_host_ports()
+            .filter(|port| !known.contains(port));
+        let missed = Vec::from_iter(new.filter(|port| !self.forwards.contains(name, *port)));
+        let missed = port_names(missed.iter().take(MAX_NAMES)).join(", ");
+        (has_answered && !missed.is_empty()).then(|| {
+            format!(
+                "address {address} does not forward {missed} to {name}: see `netctl address update {address} --forward`"
+            )
+        })
+    }
+
+    /// The ports of standalone containers on the nodes of the address, each with the name of its container.
+    fn container_ports(&self) -> impl Iterator<Item = (&'a str, HostPort)> {
+        let (state, floating) = (self.state, self.floating);
+        let nodes = state.all::<Node>().filter(|node| floating.admits(node));
+        nodes.flat_map(|node| container_ports(state, node))
+    }
+}
+
+/// Warnings of the addresses at which a service shares a port with another server, or loses one.
 pub(in crate::command) fn warnings(
     state: &State,
     spec: &ServiceSpec,
     coming: &[ServiceSpec],
 ) -> Vec<String> {
-    addresses(state)
-        .filter_map(|it| it.rival(spec, specs(state).chain(coming)))
-        .collect()
-}
-
-/// Those warnings of one address, and one for each given port that no service publishes in host mode.
-#[must_use]
-pub fn address_warnings(state: &State, address: IpAddr, floating: &FloatingAddress) -> Vec<String> {
-    let is_published = |port: HostPort| {
-        specs(state)
-            .flat_map(ServiceSpec::public_host_ports)
-            .any(|it| it == port)
-    };
-    let vacant = port_names(
-        floating
-            .ports
-            .listed()
-            .iter()
-            .filter(|it| !is_published(**it)),
-    );
-    let placed = Placed {
-        state,
-        address,
-        floating,
-    };
-    let exposed = specs(state).filter(|it| {
-        floating.ports == ForwardedPorts::All
-            && floating.forwards(it)
-            && placed.reaches(it)
-            && placed.runs_beyond(it)
-    });
-    specs(state)
-        .filter_map(|it| placed.rival(it, specs(state)))
-        .chain(exposed.map(|it| exposure(address, it)))
-        .chain(
-            vacant
-                .iter()
-                .map(|it| format!("no service publishes {it} in host mode yet")),
-        )
-        .collect()
-}
-
-/// Warnings of the services that are private in `state`, and that an address reaches in its `next` form.
-#[must_use]
-pub fn new_exposures(state: &State, address: IpAddr, next: &FloatingAddress) -> Vec<String> {
-    let Some(now) = addresses(state).find(|it| it.address == address) else {
+    if spec.public_host_ports().next().is_none() {
         return Vec::new();
-    };
-    let then = Placed {
-        floating: next,
-        ..now
-    };
-    let exposed =
-        specs(state).filter(|it| next.forwards(it) && then.reaches(it) && !now.reaches(it));
-    exposed.map(|it| exposure(address, it)).collect()
-}
-
-/// A warning if a service shares a port of an address with another server.
-pub(super) fn rivalry(
-    state: &State,
-    (address, floating): (IpAddr, &FloatingAddress),
-    spec: &ServiceSpec,
-) -> Option<String> {
-    Placed {
-        state,
-        address,
-        floating,
     }
-    .rival(spec, specs(state))
+    let present = state.named::<Service>(spec.name.as_str());
+    let addresses = state.all::<Edge>().flat_map(|edge| &edge.addresses);
+    let warnings = addresses.flat_map(|(address, floating)| {
+        let exposure = Exposure::of(state, *address, floating);
+        let lost = present.and_then(|present| exposure.lost_port(&present.spec, spec));
+        exposure.rival(spec, coming).into_iter().chain(lost)
+    });
+    warnings.collect()
 }
 
-pub(super) fn exposure(address: IpAddr, spec: &ServiceSpec) -> String {
-    format!(
-        "the ports of {} in host mode answer on address {address}",
-        spec.name
-    )
-}
-
-pub(super) fn is_public(port: &StandalonePort) -> bool {
-    port.address.is_none_or(|it| !it.is_loopback())
-}
-
-pub(super) fn is_on_host(spec: &ServiceSpec) -> bool {
-    let container = spec.task.process.container.as_ref();
-    !spec.mode.is_job() && container.is_some_and(|it| it.host_access.has_host_network)
-}
-
-/// An address in its cluster.
-struct Placed<'a> {
+/// The ports of a node's standalone containers that clients can reach, each with the name of its container.
+pub(super) fn container_ports<'a>(
     state: &'a State,
-    address: IpAddr,
-    floating: &'a FloatingAddress,
-}
-
-impl<'a> Placed<'a> {
-    /// Another server on the nodes of the address has one of the service's ports.
-    fn rival(
-        &self,
-        spec: &ServiceSpec,
-        mut others: impl Iterator<Item = &'a ServiceSpec>,
-    ) -> Option<String> {
-        let own = BTreeSet::from_iter(
-            spec.public_host_ports()
-                .filter(|it| self.floating.ports.contains(*it)),
-        );
-        if own.is_empty() || !self.reaches(spec) {
-            return None;
-        }
-        let service = others.find_map(|other| {
-            let port = other.public_host_ports().find(|it| own.contains(it))?;
-            (other.name != spec.name && self.reaches(other)).then_some((other.name.as_str(), port))
-        });
-        let (rival, (port, protocol)) =
-            service.or_else(|| self.container_ports().find(|it| own.contains(&it.1)))?;
-        Some(format!(
-            "address {} serves {port}/{protocol} of only one of {} and {rival}: give one another port, or a node outside the address's constraints",
-            self.address, spec.name
-        ))
-    }
-
-    /// Whether a service may run on a node of the address.
-    fn reaches(&self, spec: &ServiceSpec) -> bool {
-        self.nodes()
-            .any(|it| meets(it, &spec.task.placement.constraints))
-    }
-
-    /// Whether a service has a task outside its constraints.
-    fn runs_beyond(&self, spec: &ServiceSpec) -> bool {
-        let service = self.state.named::<Service>(spec.name.as_str());
-        let tasks = service
-            .into_iter()
-            .flat_map(|it| self.state.tasks_of(it.id))
-            .filter(|it| it.is_wanted());
-        tasks
-            .filter_map(|it| self.state.get::<Node>(it.node?))
-            .any(|it| !self.floating.admits(it))
-    }
-
-    fn nodes(&self) -> impl Iterator<Item = &'a Node> {
-        let all = self.state.all::<Node>().map(AsRef::as_ref);
-        all.filter(|it| self.floating.admits(it))
-    }
-
-    /// The ports of standalone containers on its nodes, with their names.
-    fn container_ports(&self) -> impl Iterator<Item = (&'a str, HostPort)> {
-        let nodes = self
-            .nodes()
-            .filter_map(|it| self.state.get::<NodeContainers>(it.id));
-        nodes.flat_map(|it| &it.containers).flat_map(|container| {
-            let public = container.ports.iter().filter(|it| is_public(it));
-            public.filter_map(|it| {
-                Some((
-                    container.name.as_str(),
-                    (i64::from(it.port).try_into().ok()?, it.protocol),
-                ))
-            })
+    node: &Node,
+) -> impl Iterator<Item = (&'a str, HostPort)> + use<'a> {
+    let is_public =
+        |port: &&StandalonePort| port.address.is_none_or(|address| !address.is_loopback());
+    let record = state.get::<NodeContainers>(node.id).into_iter();
+    let containers = record.flat_map(|record| &record.containers);
+    containers.flat_map(move |container| {
+        container.ports.iter().filter(is_public).filter_map(|port| {
+            let number = i64::from(port.port).try_into().ok()?;
+            Some((container.name.as_str(), (number, port.protocol)))
         })
-    }
-}
-
-fn addresses(state: &State) -> impl Iterator<Item = Placed<'_>> {
-    let all = state.all::<Edge>().flat_map(|it| &it.addresses);
-    all.map(move |(address, floating)| Placed {
-        state,
-        address: *address,
-        floating,
     })
 }
 
-fn specs(state: &State) -> impl Iterator<Item = &ServiceSpec> {
-    state.all::<Service>().map(|it| &it.spec)
-}
-
 #[cfg(test)]
-mod tests {
-    use std::net::Ipv4Addr;
-
-    use model::PublishMode;
-    use model::spec::PublishSpec;
-
-    use super::*;
-    use crate::command::{AddressReport, create_address, create_service, reach_warnings};
-    use crate::testing::{World, port};
-
-    const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 51, 100, 50));
-
-    #[test]
-    fn services_compete_only_for_the_same_port() {
-        let world = world(ForwardedPorts::All, &[]);
-        assert!(warnings(&world.state, &server("web", 443), &[]).is_empty());
-        assert!(
-            warnings(&world.state, &server("twin", 25), &[])[0].contains("one of twin and mail")
-        );
-    }
-
-    #[test]
-    fn a_list_warns_only_of_a_service_that_leaves_it() {
-        let listed = server("mail", 25).public_host_ports().collect();
-        let world = world(ForwardedPorts::Listed(listed), &[]);
-        assert!(reach_warnings(&world.state, &server("other", 587), &[].into()).is_empty());
-        assert!(all_warnings(&world, &server("mail", 587))[0].contains("does not forward 587"));
-    }
-
-    #[test]
-    fn a_port_out_of_reach_gets_one_warning() {
-        let mut world = world(ForwardedPorts::All, &["node.labels.edge==yes"]);
-        assert!(all_warnings(&world, &server("mail", 25)).is_empty());
-        let id = world.state.named::<Service>("mail").unwrap().id;
-        world.decide(|it| {
-            it.change(id, |it: &mut Service| {
-                it.spec.endpoint.ports[0].mode = PublishMode::Ingress
-            })
-        });
-        assert!(all_warnings(&world, &server("mail", 25))[0].contains("does not reach mail"));
-    }
-
-    #[test]
-    fn a_node_without_an_interface_is_out_of_reach() {
-        let state = world(ForwardedPorts::All, &[]).state;
-        let unconnected = state
-            .all::<Node>()
-            .map(|it| it.description.hostname.clone())
-            .collect();
-        let reports = [(
-            ADDRESS,
-            AddressReport {
-                unconnected,
-                ..AddressReport::default()
-            },
-        )]
-        .into();
-        assert!(
-            reach_warnings(&state, &server("web", 443), &reports)[0].contains("does not reach web")
-        );
-    }
-
-    fn all_warnings(world: &World, spec: &ServiceSpec) -> Vec<String> {
-        let of_reach = crate::command::edge::reach::warnings(&world.state, spec);
-        [warnings(&world.state, spec, &[]), of_reach].concat()
-    }
-
-    fn server(name: &str, number: i64) -> ServiceSpec {
-        let mut spec = ServiceSpec::new(name.parse().unwrap(), &["serve"]);
-        spec.endpoint.ports = vec![PublishSpec {
-            mode: PublishMode::Host,
-            ..port(number)
-        }];
-        spec
-    }
-
-    /// The service `mail` with port 25, and an address.
-    fn world(ports: ForwardedPorts, constraints: &[&str]) -> World {
-        let mut world = World::with_nodes(1);
-        world
-            .ask(|it| create_service(it, server("mail", 25)))
-            .unwrap();
-        let constraints = constraints.iter().map(|it| it.parse().unwrap()).collect();
-        let address = FloatingAddress {
-            ports,
-            constraints,
-            ..FloatingAddress::default()
-        };
-        world
-            .ask(|it| create_address(it, ADDRESS, address))
-            .unwrap();
-        world
-    }
-}
+mod tests;

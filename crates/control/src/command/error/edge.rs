@@ -23,9 +23,30 @@ pub enum BadEdge {
     /// The address has no single holder.
     #[error("address {0} is on all nodes, and cannot move")]
     OnAll(IpAddr),
-    /// A change of a node would take an address from its clients, or open a private port on it.
+    /// A change of a node would take an address from its clients.
     #[error("{0}: to do that all the same, use `netctl node update`")]
     Stranded(String),
+    /// An entry of `--forward` cannot be read.
+    #[error(
+        "`{0}` is neither a service nor a port: give --forward a list such as web,mail:25,53/udp, or only `none`"
+    )]
+    Forward(String),
+    /// `--forward all` would expose services that the command does not name. The text lists those with ports in host mode.
+    #[error(
+        "`all` names no service, and an address forwards only those that are named: list them in --forward (with ports in host mode: [{0}])"
+    )]
+    ForwardAll(String),
+    /// A port in `--forward` stands for no service.
+    #[error("no service publishes {0} in host mode: name the service, as in `--forward web:{0}`")]
+    VacantPort(String),
+    /// A port in `--forward` stands for several services.
+    #[error("port {0} is published by {1}: name one of them, as in `--forward SERVICE:{0}`")]
+    SharedPort(String, String),
+    /// Format 9 has no record of forwarded services.
+    #[error(
+        "--forward with services or ports needs release 0.11.0 on all nodes: finish `netctl cluster upgrade`"
+    )]
+    ForwardDuringUpgrade,
     /// A bypass belongs to a name.
     #[error(
         "no service publishes {0}/{1}, and no container of this node does: publish the port first, or see `netctl port ls`"

@@ -1,6 +1,6 @@
 //! An address as gossip shows it to this node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -178,13 +178,6 @@ impl Claims {
             holders: self.holder_names().into_iter().map(str::to_owned).collect(),
             unconnected: unconnected.map(|it| it.0.clone()).collect(),
         }
-    }
-
-    /// The nodes that show an interface for it. One that does not meet the constraints shows nothing.
-    pub(super) fn connected(&self) -> BTreeSet<String> {
-        let is_hidden = |stance: &Stance| matches!(stance, Stance::Unfit(it) if it == Floating::UNMATCHED || InterfaceError::is_about_interface(it));
-        let nodes = self.alive.iter().filter(|it| !is_hidden(&it.1.stance));
-        nodes.map(|it| it.0.clone()).collect()
     }
 
     /// A note if a takeover could change the clients that are admitted, or would not be told to a cloud.

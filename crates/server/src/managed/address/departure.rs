@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use gossip::floating::Stance;
-use model::ServiceName;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -49,35 +48,18 @@ pub(in crate::managed) fn own_losses(agent: &Handle) -> Vec<String> {
     losses_without(agent, &own)
 }
 
-/// The addresses and forwarded services that depend on one node. Needs no manager.
+/// The addresses that depend on one node. Needs no manager.
 pub(in crate::managed) fn losses_without(agent: &Handle, node: &str) -> Vec<String> {
-    let topology = agent.state.borrow().topology.clone();
-    let runs_elsewhere = |name: &str| {
-        let topology = topology.as_ref()?;
-        let service = topology.services.get(&name.parse::<ServiceName>().ok()?)?;
-        let mut endpoints = service
-            .endpoints
-            .iter()
-            .filter_map(|it| topology.endpoints.get(&it.endpoint));
-        Some(endpoints.any(|it| it.task.node.as_str() != node))
-    };
     let mut losses = Vec::new();
-    for (address, spec) in agent.containers.assigned().get().edge().addresses {
+    for address in agent
+        .containers
+        .assigned()
+        .get()
+        .edge()
+        .addresses
+        .into_keys()
+    {
         let claims = Claims::of(agent, address);
-        let unconnected = claims.report().unconnected;
-        for (name, places) in &spec.places {
-            if places
-                .iter()
-                .flatten()
-                .filter(|it| !unconnected.contains(*it))
-                .eq([node])
-                && runs_elsewhere(name) == Some(true)
-            {
-                losses.push(format!(
-                    "address {address} loses {name}, whose constraints exclude all its other nodes: change those"
-                ));
-            }
-        }
         if claims.holder_names() == [node]
             && claims.alive.len() > 1
             && claims.alive.iter().all(|it| it.1.stance != Stance::Standby)

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
+use control::command::Exposure;
 use control::{Edge, FloatingAddress, State};
 use dataplane::floating::{machine_name, owner};
-use model::edge::{ForwardedPorts, port_names};
 
 /// The addresses that the old cluster may still have, and a warning for each address of the backup.
 pub(in crate::managed) async fn in_use(backup: &State) -> (Vec<IpAddr>, Vec<String>) {
@@ -25,13 +25,13 @@ pub(in crate::managed) async fn in_use(backup: &State) -> (Vec<IpAddr>, Vec<Stri
         used.push(*address);
         warnings.push(format!(
             "address {address} is left out, since {reason}: once the old cluster has ended, run `netctl address create {address}`{}",
-            options(floating)
+            options(floating, &Exposure::of(backup, *address, floating))
         ));
     }
     (used, warnings)
 }
 
-fn options(floating: &FloatingAddress) -> String {
+fn options(floating: &FloatingAddress, exposure: &Exposure<'_>) -> String {
     let mut all = Vec::from_iter(floating.is_on_all.then(|| "--mode all".to_owned()));
     all.extend(
         floating
@@ -45,13 +45,8 @@ fn options(floating: &FloatingAddress) -> String {
             .iter()
             .map(|it| format!("--constraint {it}")),
     );
-    if floating.ports != ForwardedPorts::All {
-        let ports = port_names(floating.ports.listed()).join(",");
-        all.push(format!(
-            "--forward {}",
-            if ports.is_empty() { "none" } else { &ports }
-        ));
-    }
+    let forwarded = exposure.forwards.entries().join(",");
+    all.extend((!forwarded.is_empty()).then(|| format!("--forward {forwarded}")));
     if all.is_empty() {
         return String::new();
     }

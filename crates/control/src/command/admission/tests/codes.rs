@@ -1,6 +1,5 @@
 //! A row for each code: a request that gets it, and a similar one that does not.
 
-use model::edge::ForwardedPorts;
 use model::spec::policy::{ANY, FROM, TO};
 
 use super::*;
@@ -251,13 +250,13 @@ const NOTES: &[Row] = &[
             spec.endpoint.ports[0].mode = model::PublishMode::Host;
             spec
         };
-        let (address, ports) = ([198, 51, 100, 50].into(), ForwardedPorts::All);
-        let floating = FloatingAddress {
-            ports,
-            ..FloatingAddress::default()
-        };
+        let address = [198, 51, 100, 50].into();
+        let services = ["mail", "twin", "web"].map(str::to_owned);
         world
-            .ask(|draft| crate::command::create_address(draft, address, floating))
+            .ask(|draft| {
+                crate::command::create_address(draft, address, FloatingAddress::default())?;
+                crate::command::set_forwards(draft, address, &services)
+            })
             .unwrap();
         after(
             world,
