@@ -16,8 +16,8 @@
 mod admission;
 mod archive;
 mod backup;
-mod bypasses;
 mod build_network;
+mod bypasses;
 mod change;
 mod connection;
 mod container;
