@@ -177,10 +177,15 @@ fn configure(name: &LinkName, wanted: &Pair, present: &Pair, steps: &mut Steps) 
         namespace: wanted.namespace.clone(),
         interface: wanted.interface.clone(),
     };
-    for (side, wanted, present) in [
+    let mut ends = [
         (Side::Node, &wanted.node, &present.node),
         (task, &wanted.task, &present.task),
-    ] {
+    ];
+    // The node's end drops packets above its MTU, so the task's MTU must never be the larger one.
+    if wanted.task.mtu < present.task.mtu {
+        ends.reverse();
+    }
+    for (side, wanted, present) in ends {
         let end = EndRef {
             pair: name.clone(),
             side,

@@ -1,6 +1,6 @@
 //! Order of changes.
 
-use super::super::{Change, EndChange, TableChange};
+use super::super::{Change, EndChange, Side, TableChange};
 use super::*;
 
 /// This number of tasks on this node behind one VIP.
@@ -66,4 +66,33 @@ fn new_frontends_exist_before_interfaces_are_up() {
         table_locations(&changes, publishes),
     );
     assert!(published.iter().max() < up.iter().min(), "{changes:?}");
+}
+
+#[test]
+fn a_task_never_has_a_larger_mtu_than_the_other_end_of_its_pair() {
+    for (mtu, is_node_first) in [(1400, false), (1600, true)] {
+        let mut model = node();
+        reach(&mut model, &serving(1));
+        let changed = Case { mtu, ..serving(1) };
+        let changes = plan(&wanted(&changed, &model), &model.observe());
+        let mut are_of_node = BTreeMap::<_, Vec<bool>>::new();
+        for change in &changes {
+            if let Change::Configure {
+                end,
+                change: EndChange::Mtu(_),
+            } = change
+            {
+                are_of_node
+                    .entry(&end.pair)
+                    .or_default()
+                    .push(matches!(end.side, Side::Node));
+            }
+        }
+        let orders = BTreeSet::from_iter(are_of_node.into_values());
+        assert_eq!(
+            orders,
+            [vec![is_node_first, !is_node_first]].into(),
+            "MTU {mtu}"
+        );
+    }
 }
