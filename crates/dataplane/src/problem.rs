@@ -24,7 +24,7 @@ pub enum ProblemCode {
     Feature,
     /// A required program is not installed.
     Tool,
-    /// Another firewall drops forwarded or received packets that netd needs.
+    /// Another firewall drops the packets that tasks send to the outside.
     ForeignFirewall,
     /// Another process has bound one of netd's ports.
     PortTaken,

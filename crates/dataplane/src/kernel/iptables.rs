@@ -34,7 +34,7 @@ impl Filter {
         Ok(Self { tool, text })
     }
 
-    pub(crate) fn drops_by_default(&self, chain: &str) -> bool {
+    fn drops_by_default(&self, chain: &str) -> bool {
         self.has(&format!("-P {chain} DROP"))
     }
 
@@ -117,8 +117,8 @@ pub(crate) fn filters() -> impl Iterator<Item = Filter> {
 
 /// The rules that are missing for the interfaces with this prefix, each with its variant.
 pub(crate) fn missing(gateways: &str) -> Vec<(&'static str, String)> {
-    let chains = nft::dropping_chains().unwrap_or_default();
-    let tools = chains.iter().filter_map(|it| tool_of(&it.name));
+    let chains = nft::dropping_forward_chains().unwrap_or_default();
+    let tools = chains.iter().filter_map(|chain| tool_of(chain));
     let filters = tools.chain(legacy_tools()).map(Filter::read);
     let rules = |it: Filter| {
         it.missing(gateways)

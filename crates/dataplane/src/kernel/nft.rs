@@ -31,15 +31,6 @@ pub(crate) enum NftError {
     Answer(#[source] serde_json::Error),
 }
 
-/// A base chain with the policy `drop`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DroppingChain {
-    /// "forward" or "input".
-    pub(crate) hook: String,
-    /// Family, table and chain.
-    pub(crate) name: String,
-}
-
 /// A chain of any table.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize)]
 pub(crate) struct Chain {
@@ -83,19 +74,12 @@ pub(crate) fn tables() -> Result<Vec<String>, NftError> {
     Ok(tables.map(str::to_owned).collect())
 }
 
-/// Chains of other programs that drop forwarded or received packets by default.
-pub(crate) fn dropping_chains() -> Result<Vec<DroppingChain>, NftError> {
-    let dropping = chains()?
-        .into_iter()
-        .filter(|chain| chain.policy.as_deref() == Some("drop"));
-    let named = dropping.filter_map(|chain| {
-        Some(DroppingChain {
-            hook: chain
-                .hook
-                .filter(|hook| hook == "forward" || hook == "input")?,
-            name: [chain.family, chain.table, chain.name].join(" "),
-        })
+/// The chains that drop forwarded packets by default, each as its family, table and name.
+pub(crate) fn dropping_forward_chains() -> Result<Vec<String>, NftError> {
+    let dropping = chains()?.into_iter().filter(|chain| {
+        chain.hook.as_deref() == Some("forward") && chain.policy.as_deref() == Some("drop")
     });
+    let named = dropping.map(|chain| [chain.family, chain.table, chain.name].join(" "));
     Ok(named.collect())
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::kernel::iptables::{self, Filter};
-use crate::kernel::nft::{self, DroppingChain};
+use crate::kernel::nft;
 use crate::problem::{Problem, ProblemCode};
 
 /// Capabilities by their bit in /proc/self/status, from linux/capability.h.
@@ -36,13 +36,12 @@ pub(crate) fn warnings(gateways: &str) -> Vec<Problem> {
             "a kernel with CONFIG_IPV6, started without ipv6.disable=1",
         ));
     }
-    match nft::dropping_chains() {
+    match nft::dropping_forward_chains() {
         Ok(chains) => problems.extend(
             chains
                 .into_iter()
-                .filter(|chain| chain.hook != "forward" || !gateways.is_empty())
-                .filter(|chain| !lets_tasks_pass(chain, gateways))
-                .map(|chain| foreign(&chain.hook, &format!("nftables chain {}", chain.name))),
+                .filter(|chain| !gateways.is_empty() && !lets_tasks_pass(chain, gateways))
+                .map(|chain| foreign(&format!("nftables chain {chain}"))),
         ),
         Err(error) => problems.push(Problem::new(
             ProblemCode::Tool,
@@ -55,17 +54,17 @@ pub(crate) fn warnings(gateways: &str) -> Vec<Problem> {
 }
 
 /// Whether a chain forwards the packets of tasks in spite of its policy.
-fn lets_tasks_pass(chain: &DroppingChain, gateways: &str) -> bool {
-    match iptables::tool_of(&chain.name).map(Filter::read) {
+fn lets_tasks_pass(chain: &str, gateways: &str) -> bool {
+    match iptables::tool_of(chain).map(Filter::read) {
         Some(Ok(filter)) => !filter.drops_forwarded(gateways),
-        Some(Err(_)) | None => chain.hook == "forward" && nft::forwards(chain, gateways),
+        Some(Err(_)) | None => nft::forwards(chain, gateways),
     }
 }
 
-/// Chains of legacy iptables that drop the packets of tasks or tunnels.
+/// Chains of legacy iptables that drop the packets of tasks.
 pub(crate) fn legacy_iptables(gateways: &str) -> Vec<Problem> {
     let tools = iptables::legacy_tools();
-    tools.flat_map(|tool| legacy(tool, gateways)).collect()
+    tools.filter_map(|tool| legacy(tool, gateways)).collect()
 }
 
 /// The kernel release, as reported by uname(1).
@@ -108,40 +107,24 @@ fn parse_release(release: &str) -> Option<(u32, u32)> {
 }
 
 /// Chains of legacy iptables, which nft(8) does not list.
-fn legacy(tool: &'static str, gateways: &str) -> Vec<Problem> {
+fn legacy(tool: &'static str, gateways: &str) -> Option<Problem> {
     let Ok(filter) = Filter::read(tool) else {
-        return vec![Problem::new(
+        return Some(Problem::new(
             ProblemCode::ForeignFirewall,
             "there are rules of the old iptables that cannot be read".to_owned(),
             format!("{tool}(8), to see whether they drop what is forwarded"),
-        )];
+        ));
     };
     let drops_tasks = !gateways.is_empty() && filter.drops_forwarded(gateways);
-    let chains = [
-        ("FORWARD", "forward", drops_tasks),
-        ("INPUT", "input", filter.drops_by_default("INPUT")),
-    ];
-    chains
-        .into_iter()
-        .filter(|(.., drops)| *drops)
-        .map(|(chain, hook, _)| foreign(hook, &format!("{tool} chain {chain}")))
-        .collect()
+    drops_tasks.then(|| foreign(&format!("{tool} chain FORWARD")))
 }
 
-fn foreign(hook: &str, name: &str) -> Problem {
-    let (what, needed) = if hook == "forward" {
-        (
-            "forwarded packets: tasks cannot reach the outside",
-            "accept interfaces ng* in it, both ways",
-        )
-    } else {
-        (
-            "received packets: tunnels may not reach this node",
-            "accept the data-path port in it",
-        )
-    };
-    let message = format!("{name} drops {what}");
-    Problem::new(ProblemCode::ForeignFirewall, message, needed)
+fn foreign(chain: &str) -> Problem {
+    Problem::new(
+        ProblemCode::ForeignFirewall,
+        format!("{chain} drops forwarded packets: tasks cannot reach the outside"),
+        "accept interfaces ng* in it, both ways",
+    )
 }
 
 #[cfg(test)]

@@ -115,6 +115,8 @@ fn dropping_chains_are_reported() {
         // Not a table of iptables, where netd would add its rules.
         run("nft add table ip own");
         run("nft add chain ip own FORWARD { type filter hook forward priority 0; policy drop; }");
+        // This policy is what a host's firewall should have.
+        run("nft add chain ip own INPUT { type filter hook input priority 0; policy drop; }");
         let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
         dataplane.apply(&desired(&[])).await.unwrap();
         let problems = dataplane.reader().status().problems;

@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-use super::{DroppingChain, NftError, items, list};
+use super::{NftError, items, list};
 
 /// A sample packet, with the fields that rules commonly match.
 #[derive(Clone, Debug)]
@@ -38,8 +38,8 @@ pub(crate) fn evaluate(packet: &Packet) -> Result<PacketVerdict, NftError> {
 }
 
 /// Whether a chain accepts the packets from the interfaces with this prefix, as far as that is certain.
-pub(crate) fn forwards(chain: &DroppingChain, gateways: &str) -> bool {
-    let [family, table, name] = chain.name.splitn(3, ' ').collect::<Vec<_>>()[..] else {
+pub(crate) fn forwards(chain: &str, gateways: &str) -> bool {
+    let [family, table, name] = chain.splitn(3, ' ').collect::<Vec<_>>()[..] else {
         return false;
     };
     let packet = &Packet {
@@ -114,7 +114,7 @@ impl Evaluation<'_> {
     }
 
     fn chain(&self, [family, table, chain]: &[&str; 3], depth: usize) -> ChainResult {
-        let mut maybe_accepted = false;
+        let (mut maybe_accepted, mut maybe_returned) = (false, false);
         let rules = items(self.ruleset, "rule").filter(|rule| {
             rule["family"] == *family && rule["table"] == *table && rule["chain"] == *chain
         });
@@ -129,12 +129,17 @@ impl Evaluation<'_> {
             match (end, applies) {
                 (Some(ChainResult::Continues(more)), _) => maybe_accepted |= more,
                 (Some(ChainResult::Accepted), None) => maybe_accepted = true,
+                // The packet may have left the chain before this rule, as in `ufw-not-local`.
+                (Some(ChainResult::Dropped), Some(true)) if maybe_returned => break,
                 (Some(end), Some(true)) => return end,
                 // Do not report a drop by a rule that may not apply.
                 (Some(_) | None, _) => {}
             }
-            if expression.iter().any(|part| part.get("return").is_some()) && applies == Some(true) {
-                break;
+            if expression.iter().any(|part| part.get("return").is_some()) {
+                if applies == Some(true) {
+                    break;
+                }
+                maybe_returned = true;
             }
         }
         ChainResult::Continues(maybe_accepted)
@@ -368,6 +373,19 @@ mod tests {
             verdict_of(&[base, maybe_accepted], &tunnel()),
             PacketVerdict::Accepted
         );
+    }
+
+    #[test]
+    fn a_drop_behind_an_unknown_return_is_not_certain() {
+        let rules = [
+            chain("in", "input", "drop"),
+            rule("in", json!([{"jump": {"target": "not-local"}}])),
+            rule("not-local", json!([{"xt": {}}, {"return": null}])),
+            rule("not-local", json!([{"drop": null}])),
+            rule("in", json!([port(json!(4789)), {"accept": null}])),
+        ];
+        assert_eq!(verdict_of(&rules, &tunnel()), PacketVerdict::Accepted);
+        assert_eq!(verdict_of(&rules[..4], &tunnel()), dropped());
     }
 
     #[test]
