@@ -16,7 +16,6 @@ mod deliver;
 mod direct;
 mod drops;
 mod encapsulation;
-mod firewall;
 mod flows;
 mod fragments;
 mod from_overlay;
@@ -171,20 +170,20 @@ pub(crate) fn count_traffic(context: SockOpsContext) -> u32 {
 /// The look-up of a listening socket in the node's namespace.
 #[sk_lookup]
 pub(crate) fn select_sink(context: SkLookupContext) -> u32 {
-    firewall::sink::select(&context)
+    mesh::firewall::sink::select(&context)
 }
 
 /// The filter of the TCP sink, which keeps no byte.
 #[socket_filter]
 pub(crate) fn tcp_sink(context: SkBuffContext) -> i64 {
-    firewall::sink::admit(context.as_ptr().cast(), protocol::TCP);
+    mesh::firewall::sink::admit(context.as_ptr().cast(), protocol::TCP);
     0
 }
 
 /// The filter of the UDP sink, which keeps no byte.
 #[socket_filter]
 pub(crate) fn udp_sink(context: SkBuffContext) -> i64 {
-    firewall::sink::admit(context.as_ptr().cast(), protocol::UDP);
+    mesh::firewall::sink::admit(context.as_ptr().cast(), protocol::UDP);
     0
 }
 

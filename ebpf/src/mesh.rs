@@ -6,6 +6,7 @@
 //! node, or directly to the client with direct server return.
 
 mod backend_node;
+pub(crate) mod firewall;
 mod previous;
 
 use core::mem::swap;
@@ -20,7 +21,7 @@ use crate::{
     answer::{self, ReplyPath},
     balance, deliver,
     encapsulation::{self, Origin},
-    firewall, flows,
+    flows,
     flows::{FastPath, Opening},
     fragments,
     global::global,

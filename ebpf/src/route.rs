@@ -226,16 +226,22 @@ fn is_stray_here(skb: Skb, header: &Header) -> bool {
         && !tcp::is_initial(header.flags)
         && !is_scoped(source)
         && !is_scoped(destination)
-        && matches!(
-            fib_lookup(skb, skb.ifindex(), destination, source, 0),
-            NOT_FORWARDED | FORWARDING_OFF
-        )
+        && stays_here(skb, header)
         && !has_socket(
             skb,
             protocol::TCP,
             (source, header.source_port),
             (destination, header.destination_port),
         )
+}
+
+/// Whether the node's stack would not forward the packet.
+#[inline(always)]
+pub(crate) fn stays_here(skb: Skb, header: &Header) -> bool {
+    matches!(
+        fib_lookup(skb, skb.ifindex(), &header.destination, &header.source, 0),
+        NOT_FORWARDED | FORWARDING_OFF
+    )
 }
 
 /// Whether a TCP or UDP socket of the node, connected or not, would receive such a packet.

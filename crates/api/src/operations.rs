@@ -131,6 +131,8 @@ macro_rules! operations {
         fn convergence() -> json Vec<Convergence> = GET "/convergence" Usual;
         /// Gives all members a new gossip key.
         fn rotate_key() -> json KeyRotation = POST "/keys/rotate" Confirmed;
+        /// Opens the port of the tunnel for a moment, and tells whether a manager's probe has arrived there.
+        fn await_tunnel_probe() -> json bool = POST "/encryption/probe" Usual;
         /// Leaves a gossip cluster. netd ends after its answer.
         fn leave() -> json Departure = POST "/leave" Confirmed;
 

@@ -45,7 +45,7 @@ pub struct Port {
     /// Port and protocol, unique in the cluster: `8080/tcp`.
     #[serde(rename = "ID")]
     pub id: String,
-    /// The service's name; a service may have several ports.
+    /// The service's name; a service may have several ports. For a number that no service publishes, the name that has its bypass.
     pub name: String,
     /// The service's name; empty for a rule whose number no service publishes.
     pub service: String,

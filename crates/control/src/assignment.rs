@@ -192,10 +192,12 @@ impl Assignment {
     /// The node's part of the edge.
     #[must_use]
     pub fn edge(&self) -> edge::Edge {
-        let (Some(all), Some(node)) = (self.get::<Edge>(Edge::ID), self.all::<Node>().next())
-        else {
+        let Some(node) = self.all::<Node>().next() else {
             return edge::Edge::default();
         };
+        // A cluster of format 9 may have stored none.
+        let empty = Edge::empty();
+        let all = self.get::<Edge>(Edge::ID).map_or(&empty, AsRef::as_ref);
         let addresses = all.addresses.iter().map(|(address, it)| {
             let exclusion = if it.admits(node) {
                 (node.spec.availability == Availability::Drain).then_some(Floating::DRAINED)

@@ -82,7 +82,7 @@ struct Observer {
 }
 
 impl Observer {
-    /// Ends if the kernel's notifications fail, so that the last result expires.
+    /// Ends if the kernel's notifications fail.
     async fn run(mut self, mut chains: Notifications) {
         loop {
             let is_announced = match timeout(INTERVAL, chains.changed()).await {
@@ -114,8 +114,12 @@ impl Observer {
     }
 
     fn store(&self, has_rules: bool) {
+        self.store_until(has_rules, now_ns() + VALID_NS);
+    }
+
+    fn store_until(&self, has_rules: bool, valid_until_ns: u64) {
         let state = FirewallState {
-            valid_until_ns: now_ns() + VALID_NS,
+            valid_until_ns,
             has_rules: has_rules.into(),
             reserved: 0,
         };
@@ -125,6 +129,13 @@ impl Observer {
                 "cannot tell the programs about the host's firewall"
             );
         }
+    }
+}
+
+impl Drop for Observer {
+    /// After its end, the observer cannot report a new firewall.
+    fn drop(&mut self) {
+        self.store_until(true, 0);
     }
 }
 
@@ -146,15 +157,12 @@ impl HostFirewall {
         let mut entries = maps.refusals.entries()?;
         entries.retain(|(key, _)| obeys(key.port, key.protocol));
         entries.sort_by_key(|(key, _)| *key);
-        let refused = entries.into_iter().map(|(key, refusals)| {
-            let client = IpAddr::from(refusals.client);
-            RefusedPort {
-                port: key.port,
-                protocol: key.protocol,
-                attempts: refusals.count,
-                client,
-                allow: kind.allow_command(key.port, key.protocol, client.is_ipv6()),
-            }
+        let refused = entries.into_iter().map(|(key, refusals)| RefusedPort {
+            port: key.port,
+            protocol: key.protocol,
+            attempts: refusals.count,
+            client: refusals.client.into(),
+            allow: kind.allow_command(key.port, key.protocol),
         });
         let refused = refused.collect();
         Ok(Self { kind, refused })

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 pub use keeper::TunnelStatus;
 pub(super) use keeper::{Tunnel, keep, tunnel_end};
 pub(super) use key::TunnelKey;
+pub use port::test_tunnel_ports;
 pub(super) use port::{TunnelPort, send_probe};
 
 /// Time until all nodes have taken a step. Sessions deliver it within milliseconds, and new tunnels need a second.

@@ -47,6 +47,7 @@ mod volumes;
 pub use address::{RequestedAddresses, parse_address};
 pub use control::GenericResources;
 pub use encryption::TunnelStatus;
+pub use encryption::test_tunnel_ports;
 pub use error::MembershipError;
 pub use init::{InitRequest, RestoreRequest, external_signer, signer};
 pub use join::{JoinRequest, Joined, ManagerSource};
@@ -172,6 +173,7 @@ enum MembershipRequest {
     Join(JoinRequest, Answer<Joined>),
     /// `true` forces a manager to leave.
     Leave(bool, Answer),
+    AwaitProbe(Answer<bool>),
     CheckLeave(oneshot::Sender<Option<MembershipError>>),
     Unlock(UnlockKey, Answer),
     Close(oneshot::Sender<()>),
@@ -365,6 +367,14 @@ impl Membership {
         let _ = closed.await;
     }
 
+    /// Opens the port of the tunnel for a moment; returns whether a manager's probe has arrived there.
+    ///
+    /// # Errors
+    /// When this node cannot encrypt, or the port is in use.
+    pub async fn await_tunnel_probe(&self) -> Result<bool, MembershipError> {
+        self.request(MembershipRequest::AwaitProbe).await
+    }
+
     /// Has the leader rotate the gossip key; returns when this node uses the new one.
     ///
     /// # Errors
@@ -438,6 +448,13 @@ async fn run(context: Arc<NodeContext>, mut requests: mpsc::Receiver<MembershipR
             MembershipRequest::CheckLeave(answer) => {
                 let is_member = matches!(state, MembershipState::Member(_));
                 let _ = answer.send(leaving::refusal(&context).filter(|_| is_member));
+            }
+            MembershipRequest::AwaitProbe(answer) => {
+                let probed = match encryption::TunnelPort::open(&context).await {
+                    Ok(port) => Ok(port.is_probed().await),
+                    Err(error) => Err(error),
+                };
+                let _ = answer.send(probed);
             }
             MembershipRequest::Unlock(key, answer) => {
                 let _ = answer.send(state.unlock(&context, &dir, key));

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use super::blobs::BlobBroker;
 use super::dispatcher;
-use super::encryption::{UNTIL_SENT, send_probe};
+use super::encryption::{UNTIL_SENT, send_probe, test_tunnel_ports};
 use super::image_copies::Coordinator;
 use super::issuing::issue;
 use super::other_nodes::OtherNodes;
@@ -65,10 +65,13 @@ impl ManagerServices {
         if let Some(end) = candidate.end {
             let begins = state.check_join(end);
             if begins == Err(JoinObstacle::Untested) {
-                send_probe(end).await;
+                send_probe((end.address, end.port).into()).await;
             }
             if begins? {
                 switch = Some(self.switch.write().await);
+                // A concurrent join may have begun encryption meanwhile.
+                let tested = test_tunnel_ports(&self.others, &self.manager.state()).await;
+                tested.map_err(JoinObstacle::Unprepared)?;
             }
         }
         let node = Id::new(random());

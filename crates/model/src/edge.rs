@@ -27,7 +27,7 @@ pub struct Edge {
     #[serde(default)]
     pub routed: bool,
     /// The ports that bypass the host's firewall.
-    #[serde(default)]
+    #[serde(default = "Bypasses::of_format_9")]
     pub bypasses: Bypasses,
 }
 

@@ -73,20 +73,26 @@ impl Bypass {
 }
 
 /// The bypasses of a cluster's services.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Bypasses {
     /// All ports bypass the firewall: the cluster has format 9, and its older nodes ask no firewall either.
-    #[default]
     All,
     /// Only these do.
     Listed(Arc<BTreeSet<Bypass>>),
 }
 
-impl Bypasses {
-    /// All ports obey.
-    #[must_use]
-    pub fn none() -> Self {
+/// All ports obey, also on a node that has lost its copy of the record.
+impl Default for Bypasses {
+    fn default() -> Self {
         Self::Listed(Arc::default())
+    }
+}
+
+impl Bypasses {
+    /// The value in data that release 0.10.0 has stored.
+    #[must_use]
+    pub const fn of_format_9() -> Self {
+        Self::All
     }
 
     /// Whether a service bypasses the firewall on a number.

@@ -50,7 +50,7 @@ pub enum Error {
 }
 
 /// The reason why a node refuses a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Denied {
     /// The client has no certificate, or a worker's for a service of managers.
     #[error("permission denied")]

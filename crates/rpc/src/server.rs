@@ -183,7 +183,7 @@ async fn handle_connection(
     let (mut reader, mut writer) = frames::split(stream, format, service.question_limit());
     let admitted = admit(service, node.as_ref(), current, services);
     let quota = node.map(|it| quotas.connect(it.node)).transpose();
-    let admitted = admitted.and(quota.as_ref().map(drop).map_err(|it| *it));
+    let admitted = admitted.and(quota.as_ref().map(drop).map_err(|it| it.clone()));
     if let (Service::Session, Ok(Some(quota))) = (service, &quota) {
         reader.limit_rate(quota.clone());
     }

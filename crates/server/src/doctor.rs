@@ -12,7 +12,8 @@ use node::agent::{self, Unanswered};
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
     let state = agent.state.borrow().clone();
     let subject = agent.live.subject().await?;
-    let firewall = agent.live.attached().await?.firewall;
+    // The other checks report a data plane that does not answer.
+    let firewall = agent.live.attached().await.unwrap_or_default().firewall;
     let bypasses = state.topology.iter().flat_map(|topology| {
         crate::firewall::check(topology, agent.membership.is_some(), firewall.as_ref())
     });

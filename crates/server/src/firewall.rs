@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use api::{Accepted, Finding, PortFirewallChange, Verdict};
 use control::command;
-use dataplane::HostFirewall;
+use dataplane::{FirewallKind, HostFirewall};
 use model::firewall::{Bypasses, Firewall};
 use model::{Port, Protocol};
 use node::spec::{BadSpec, Same as _};
@@ -130,21 +130,45 @@ pub(crate) fn check(
         ));
         return findings;
     }
-    findings.extend(bypassing(topology).into_iter().map(|((port, protocol), owner)| {
-        let about = format!("{port}/{protocol}");
-        let end = if is_managed {
-            format!("run `netctl port firewall obey {about}`")
-        } else {
-            "remove `firewall` from the port in the topology file".to_owned()
-        };
-        let Some(HostFirewall { kind, .. }) = firewall else {
-            let message = format!("{owner} would bypass a firewall of this host, which has none");
-            return finding(about, Verdict::Ok, message, format!("to end the bypass, {end}"));
-        };
-        let allow = kind.allow_command(port.get(), protocol.number(), false);
-        let advice = format!("to end the bypass, allow its clients on each node, here by `{allow}`, and then {end}");
-        finding(about, Verdict::Warn, format!("{owner} bypasses {kind}"), advice)
-    }));
+    findings.extend(
+        bypassing(topology)
+            .into_iter()
+            .map(|((port, protocol), owner)| {
+                let about = format!("{port}/{protocol}");
+                let end = if is_managed {
+                    format!("run `netctl port firewall obey {about}`")
+                } else {
+                    "remove `firewall` from the port in the topology file".to_owned()
+                };
+                let Some(HostFirewall { kind, .. }) = firewall else {
+                    let message =
+                        format!("{owner} would bypass a firewall of this host, which has none");
+                    return finding(
+                        about,
+                        Verdict::Ok,
+                        message,
+                        format!("to end the bypass, {end}"),
+                    );
+                };
+                let here = if *kind == FirewallKind::Unknown {
+                    String::new()
+                } else {
+                    format!(
+                        " here by `{}`,",
+                        kind.allow_command(port.get(), protocol.number())
+                    )
+                };
+                let advice = format!(
+                    "to end the bypass, allow its clients on each node,{here} and then {end}"
+                );
+                finding(
+                    about,
+                    Verdict::Warn,
+                    format!("{owner} bypasses {kind}"),
+                    advice,
+                )
+            }),
+    );
     findings
 }
 

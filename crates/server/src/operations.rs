@@ -48,6 +48,7 @@ use crate::managed::backup::{
     list as list_backups, start as start_backups,
 };
 use crate::managed::block::{add as add_blocks, list as blocks, remove as remove_block};
+use crate::managed::cluster::await_tunnel_probe;
 use crate::managed::cluster::{
     back_up, force_leave as force_leave_cluster, found, join, join_tokens, leave as leave_cluster,
     replace_authority, restore, rotate as rotate_token, rotate_unlock_key, show as membership,

@@ -310,7 +310,7 @@ impl Topology {
             services: OrdMap::new(),
             backends: OrdMap::new(),
             steering: Steering::default(),
-            bypasses: Bypasses::none(),
+            bypasses: Bypasses::default(),
         }
     }
 

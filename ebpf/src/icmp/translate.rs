@@ -50,7 +50,7 @@ pub(crate) fn apply_forward(
 /// original packet. Uses the quote that was parsed last.
 #[inline(always)]
 pub(crate) fn apply_reply(skb: Skb, header: &Header, flow: &Translation) -> Result<(), DropReason> {
-    quote_reply(skb, header, &mut slot(&RARE)?.quote, flow)?;
+    quote_reply(skb, header, &slot(&RARE)?.quote, flow)?;
     readdress(skb, header, &flow.peer, &flow.client)
 }
 

@@ -101,6 +101,9 @@ impl Row for Port {
         if self.target == 0 {
             cells[1] = cell::text(&self.service);
             cells[2..7].fill(cell::text(""));
+            if self.firewall == "bypass" {
+                cells[11] = format!("bypass for {}", self.name);
+            }
         }
         cells
     }

@@ -47,10 +47,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let docker = Listeners::bind(&config, &mut sockets).await?;
     let discovery = discovery::Listeners::bind(&config).await?;
     log_start(&config);
-    let peers = match config.source.gossip() {
-        Some(gossip) => Some(Peers::start(&config, gossip).await?),
-        None => None,
-    };
+    let peers = start_peers(&config).await?;
     let (live, questions, drains) = Live::new(BACKLOG);
     inputs.drains = drains;
     let managed = config.source.managed();
@@ -140,6 +137,13 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     };
     info!("netd exits; the data plane keeps running");
     outcome
+}
+
+async fn start_peers(config: &Config) -> Result<Option<Peers>> {
+    Ok(match config.source.gossip() {
+        Some(gossip) => Some(Peers::start(config, gossip).await?),
+        None => None,
+    })
 }
 
 fn open_stores(config: &Config, others: &membership::OtherNodes) -> Result<(Images, Containers)> {

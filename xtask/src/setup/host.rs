@@ -176,7 +176,7 @@ mod tests {
     fn benchmarks_get_their_own_peers_only() {
         let of = |words: &[&str]| peers(&words.iter().map(|&it| it.into()).collect::<Vec<_>>());
         assert!(of(&["restart", "--json"]).is_empty());
-        assert_eq!(of(&["ingress-rr"]), [HAPROXY]);
+        assert_eq!(of(&["ingress-rr"]), [HAPROXY, ("ufw", "ufw")]);
         assert!(has_dockerd(&of(&["--rounds", "3"])));
     }
 }

@@ -149,7 +149,7 @@ pub fn admit<'a, R: Into<Request<'a>>>(
     adopt_volumes(&mut next, id, &request.observed.copies)?;
     firewall::apply_stated(&mut next, &proposal.firewall)?;
     if proposal.is_of_takeover {
-        firewall::keep_open(&mut next, id);
+        firewall::keep_open(&mut next, present, &proposal.spec);
     }
     if request.verb.files().is_none() {
         refuse(refusals::after_change(&before, &next, &proposal))?;

@@ -81,7 +81,7 @@ pub fn update_cluster(
     settle_encryption(draft, &mut spec)?;
     match (cluster.spec.encrypted, spec.encrypted) {
         (true, false) => check_decryption(draft)?,
-        (false, true) => check_tunnel_ports(draft)?,
+        (false, true) => check_tunnels(draft)?,
         (true, true) | (false, false) => {}
     }
     copy_settings(draft, &spec)?;
@@ -100,12 +100,15 @@ fn settle_encryption(state: &State, spec: &mut ClusterSpec) -> Result<(), Comman
     if !state.has_format_10() && spec.auto_encryption.take() == Some(true) {
         return Err(CommandError::AutoEncryptionDuringUpgrade);
     }
-    let mut nodes = state.public_nodes();
-    spec.encrypted |= nodes.any(|node| spec.encrypts_with(node.advertised()));
+    spec.encrypted = state.would_encrypt(spec);
     Ok(())
 }
 
-fn check_tunnel_ports(state: &State) -> Result<(), CommandError> {
+fn check_tunnels(state: &State) -> Result<(), CommandError> {
+    if let Some((node, reason)) = state.nodes_without_tunnel().next() {
+        let (node, reason) = (node.description.hostname.clone(), reason.to_owned());
+        return Err(CommandError::NodeCannotEncrypt { node, reason });
+    }
     match state.publisher_of(&state.tunnel_ports()) {
         Some((publisher, port)) => Err(CommandError::TunnelPortPublished { publisher, port }),
         None => Ok(()),

@@ -210,6 +210,11 @@ pub enum CommandError {
         "{publisher} publishes port {port}/udp, which encryption needs: give it another port, or give all nodes another `tunnel_port`"
     )]
     TunnelPortPublished { publisher: String, port: u16 },
+    /// Encryption would cut off the tasks of a node.
+    #[error(
+        "node {node} cannot encrypt, so its tasks would lose their networks: {reason}; correct that, or remove the node"
+    )]
+    NodeCannotEncrypt { node: String, reason: String },
     /// Format 9 cannot store the setting.
     #[error(
         "the cluster cannot encrypt automatically until all nodes run 0.11.0: finish the upgrade first, or run `netctl cluster update --encrypted`"
@@ -338,6 +343,7 @@ impl CommandError {
             | Self::FixedVni { .. }
             | Self::ClusterEncrypts { .. }
             | Self::NodeEncrypts { .. }
+            | Self::NodeCannotEncrypt { .. }
             | Self::TunnelPortPublished { .. }
             | Self::AutoEncryptionDuringUpgrade
             | Self::LastManager

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::firewall::{Bypass, Firewall};
-use model::spec::ServiceSpec;
+use model::spec::{PublishSpec, ServiceSpec};
 
 use super::{BadEdge, CommandError};
 use crate::draft::Draft;
@@ -68,12 +68,24 @@ pub(super) fn apply_stated(
     Ok(())
 }
 
-/// Gives all ports of a service from a swarm a bypass: under dockerd they have needed no rule.
-pub(super) fn keep_open(draft: &mut Draft, service: model::Id) {
-    let ports = draft
-        .get::<Service>(service)
-        .map(|service| firewall::of_service(draft, service));
-    firewall::change(draft, |listed| listed.extend(ports.into_iter().flatten()));
+/// Gives a bypass to the ports that a takeover brings: under dockerd they have needed no rule. The ports that the service has had
+/// before keep what the operator has chosen.
+pub(super) fn keep_open(draft: &mut Draft, present: Option<&ServiceSpec>, spec: &ServiceSpec) {
+    let new = new_ports(present, spec).filter_map(number);
+    let new = new.map(|number| Bypass::new(spec.name.as_str(), number));
+    firewall::change(draft, |listed| listed.extend(new));
+}
+
+fn new_ports<'a>(
+    present: Option<&ServiceSpec>,
+    spec: &'a ServiceSpec,
+) -> impl Iterator<Item = &'a PublishSpec> + use<'a> {
+    let known = present.iter().flat_map(|present| &present.endpoint.ports);
+    let known = BTreeSet::from_iter(known.map(key));
+    spec.endpoint
+        .ports
+        .iter()
+        .filter(move |port| !known.contains(&key(port)))
 }
 
 /// Names the firewalls that decide about the new ports of a service: a test on the node itself would not meet them.
@@ -84,18 +96,9 @@ pub(super) fn reminder(
 ) -> Option<String> {
     const SHOWN: usize = 5;
     let listed = bypasses(state).filter(|_| spec.handover().is_none())?;
-    let known = BTreeSet::from_iter(
-        present
-            .iter()
-            .flat_map(|present| &present.endpoint.ports)
-            .map(key),
-    );
     let is_bypassed = |number| listed.contains(&Bypass::new(spec.name.as_str(), number));
-    let new = spec.endpoint.ports.iter().filter(|port| {
-        !known.contains(&key(port))
-            && !port.from.is_loopback()
-            && !number(port).is_some_and(is_bypassed)
-    });
+    let new = new_ports(present, spec)
+        .filter(|port| !port.from.is_loopback() && !number(port).is_some_and(is_bypassed));
     let ports = Vec::from_iter(new.take(SHOWN).map(|port| match port.published {
         Some(number) => format!("{number}/{}", port.protocol),
         None => format!("the port to {}", port.target),

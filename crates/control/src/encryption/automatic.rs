@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use model::spec::ClusterSpec;
 use model::{Protocol, is_public};
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,7 @@ pub struct JoiningEnd {
 }
 
 /// The reason why a node cannot join a cluster that has to encrypt. The cluster is unchanged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinObstacle {
     /// The manager has sent a probe to the node's port. The node asks again when that has arrived.
     #[error("the port of this node's tunnel has not been tested")]
@@ -44,6 +45,9 @@ pub enum JoinObstacle {
          port {0}/udp, which that needs: give it another port, or give all nodes another `tunnel_port`"
     )]
     PortPublished(u16),
+    /// The port of the tunnel has failed its test on nodes of the cluster. The text names them.
+    #[error("this node's address is public, so the cluster would encrypt all networks, but {0}")]
+    Unprepared(String),
 }
 
 /// Encrypts all networks if the address of a joining node calls for it. Returns whether encryption begins.
@@ -78,6 +82,15 @@ impl State {
     pub fn public_nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
         let nodes = self.all::<Node>();
         nodes.filter(|node| !node.has_left() && is_public(node.advertised()))
+    }
+
+    /// Whether the cluster would encrypt all networks with these settings and its present nodes.
+    #[must_use]
+    pub fn would_encrypt(&self, spec: &ClusterSpec) -> bool {
+        spec.encrypted
+            || self
+                .public_nodes()
+                .any(|node| spec.encrypts_with(node.advertised()))
     }
 
     /// The nodes that have reported that they cannot encrypt, except those that have left; each with its reason.

@@ -24,7 +24,7 @@ pub struct Edge {
     #[serde(default)]
     pub routed: bool,
     /// The ports that bypass the host's firewall.
-    #[serde(default)]
+    #[serde(default = "model::firewall::Bypasses::of_format_9")]
     pub bypasses: model::firewall::Bypasses,
     /// A copy of the cluster's setting, too.
     #[serde(default)]

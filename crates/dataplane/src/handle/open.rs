@@ -65,7 +65,6 @@ impl Dataplane {
         let (programs, maps, samples) = bpf::load(pins, loading).map_err(|error| OpenError {
             problems: vec![load_problem(&error)],
         })?;
-        let sinks = Sinks::open(&programs, &maps.firewall).map_err(refused)?;
         let firewall = Watcher::start(maps.firewall.clone())
             .await
             .map_err(refused)?;
@@ -79,11 +78,19 @@ impl Dataplane {
             .map_err(|problem| OpenError {
                 problems: vec![problem],
             })?;
+        let netlink = Netlink::open().map_err(refused)?;
+        let (of_router, next_hops) = (
+            Netlink::open().map_err(refused)?,
+            NextHopCache::open().map_err(refused)?,
+        );
+        Node::observe(&netlink).await.map_err(refused)?;
+        // Last: a later failure would close these sinks, after they have replaced those of the earlier process.
+        let sinks = Sinks::open(&programs, &maps.firewall).map_err(refused)?;
         let mut dataplane = Self {
             names,
-            netlink: Netlink::open().map_err(refused)?,
+            netlink,
             programs,
-            router: Router::start(maps.routing.clone(), Netlink::open().map_err(refused)?),
+            router: Router::start(maps.routing.clone(), of_router),
             path_sizes: PathSizes::start(maps.routing.clone()),
             sinks,
             firewall,
@@ -94,7 +101,7 @@ impl Dataplane {
             consumed: Arc::new(Consumed::new(samples)),
             record,
             forwards_for_others: settings.forwards_for_others,
-            next_hops: NextHopCache::open().map_err(refused)?,
+            next_hops,
             direct: BTreeMap::new(),
             startup_finished: false,
             keeps_nftables: false,
@@ -126,7 +133,6 @@ impl Dataplane {
         // Forwarding is judged by the first pass, which adds the rules that it needs.
         dataplane.status.problems = requirements::warnings("");
         dataplane.status.firewall_kind = dataplane.firewall.kind.borrow().clone();
-        Node::observe(&dataplane.netlink).await.map_err(refused)?;
         Ok(dataplane)
     }
 }

@@ -25,9 +25,13 @@ pub enum FirewallKind {
     },
     /// nftables, with the family, table and name of the chain that most likely decides.
     Nftables(String),
+    /// Chains of nftables and a table `filter` of legacy iptables. A client has to pass both.
+    WithLegacy(Box<Self>),
     /// An eBPF program, or rules that cannot be listed.
     Unknown,
 }
+
+const LEGACY: FirewallKind = FirewallKind::Iptables { is_legacy: true };
 
 impl FirewallKind {
     /// `None` if no chain of another program sees received packets. Starts processes.
@@ -39,7 +43,10 @@ impl FirewallKind {
         if iptables::legacy_tools().any(has_ufw) {
             return Some(Self::Ufw);
         }
-        Self::of_chains(&chains).or(has_legacy_tables.then_some(Self::Iptables { is_legacy: true }))
+        match (Self::of_chains(&chains), iptables::legacy_tools().next()) {
+            (Some(kind), Some(_)) => Some(Self::WithLegacy(Box::new(kind))),
+            (kind, _) => kind.or(has_legacy_tables.then_some(LEGACY)),
+        }
     }
 
     fn of_chains(chains: &[Chain]) -> Option<Self> {
@@ -69,24 +76,27 @@ impl FirewallKind {
         })
     }
 
-    /// The command that lets all clients reach a port. Only iptables has a command for each family.
+    /// The command that lets all clients reach a port.
     #[must_use]
-    pub fn allow_command(&self, port: u16, protocol: u8, is_ipv6: bool) -> String {
+    pub fn allow_command(&self, port: u16, protocol: u8) -> String {
         let name = ports::name(protocol, port);
-        let protocol = ports::protocol_name(protocol);
+        let keyword = ports::protocol_name(protocol);
         match self {
             Self::Ufw => format!("ufw allow {name}"),
             Self::Firewalld => {
                 format!("firewall-cmd --permanent --add-port={name} && firewall-cmd --reload")
             }
             Self::Iptables { is_legacy } => {
-                let tool = if is_ipv6 { "ip6tables" } else { "iptables" };
                 let variant = if *is_legacy { "-legacy" } else { "" };
-                format!("{tool}{variant} -I INPUT -p {protocol} --dport {port} -j ACCEPT")
+                let rule = format!("-I INPUT -p {keyword} --dport {port} -j ACCEPT");
+                format!("iptables{variant} {rule} && ip6tables{variant} {rule}")
             }
             Self::Nftables(chain) => {
-                format!("nft insert rule {chain} {protocol} dport {port} accept")
+                format!("nft insert rule {chain} {keyword} dport {port} accept")
             }
+            Self::WithLegacy(kind) => [kind.as_ref(), &LEGACY]
+                .map(|kind| kind.allow_command(port, protocol))
+                .join(" && "),
             Self::Unknown => format!("netctl port firewall bypass {name}"),
         }
     }
@@ -100,6 +110,7 @@ impl fmt::Display for FirewallKind {
             Self::Iptables { is_legacy: false } => "iptables",
             Self::Iptables { is_legacy: true } => "iptables-legacy",
             Self::Nftables(_) => "nftables",
+            Self::WithLegacy(kind) => return write!(f, "{kind} with {LEGACY}"),
             Self::Unknown => "netfilter",
         })
     }
@@ -129,7 +140,9 @@ mod tests {
     fn each_chain_that_sees_received_packets_is_a_firewall_with_a_command() {
         let docker = "ip nat PREROUTING nat prerouting accept";
         let input = "ip filter INPUT filter input drop";
-        let iptables = Some("iptables -I INPUT -p tcp --dport 80 -j ACCEPT");
+        let iptables = Some(
+            "iptables -I INPUT -p tcp --dport 80 -j ACCEPT && ip6tables -I INPUT -p tcp --dport 80 -j ACCEPT",
+        );
         let cases: [(&[&str], _); 9] = [
             (&[], None),
             (
@@ -164,7 +177,7 @@ mod tests {
         ];
         for (chains, expected) in cases {
             let kind = FirewallKind::of_chains(&Vec::from_iter(chains.iter().copied().map(chain)));
-            let command = kind.map(|kind| kind.allow_command(80, protocol::TCP, false));
+            let command = kind.map(|kind| kind.allow_command(80, protocol::TCP));
             assert_eq!(command.as_deref(), expected, "{chains:?}");
         }
     }

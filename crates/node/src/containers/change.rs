@@ -31,6 +31,10 @@ impl Containers {
             check_name(&all, name)?;
             std::mem::replace(&mut lock(&container.record).name, name.to_owned())
         };
+        if let Err(error) = self.copy_bypasses(&container.record(), &before) {
+            lock(&container.record).name = before;
+            return Err(ContainerError::Write(error));
+        }
         self.apply_or_undo(container, self.is_connected(container), |it| {
             it.name.clone_from(&before)
         })

@@ -35,7 +35,7 @@ pub(super) const RULES: Rules = rules! {
         run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready apply_stack update_service update_node;
     // `process_table` runs ps(1) as root, and a plan shows the data of configs.
     Admin:
-        watch send collect rotate_key leave
+        watch send collect rotate_key await_tunnel_probe leave
         found join restore unlock leave_cluster force_leave_cluster update_cluster back_up
         unlock_key rotate_unlock_key replace_authority join_tokens rotate_token
         remove force_remove_node create_service create_data update_data attach create_network update_network

@@ -23,6 +23,7 @@ fn example<T: DeserializeOwned>() -> T {
         r#"{"Prefixes":[]}"#,
         r#"{"Port":80,"Protocol":"tcp"}"#,
         r#"{"Renew":"x"}"#,
+        r#"{"Ports":[],"Firewall":"obey"}"#,
         &serde_json::to_string(&model::spec::TakeoverRecord::default()).unwrap(),
         r#"{"Names":[]}"#,
         r#"{"Place":{},"Repository":{},"Cluster":"","MaxPauseMs":1,"CommandTimeoutMs":1,"Step":{"Save":[]}}"#,

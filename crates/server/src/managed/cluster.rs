@@ -240,10 +240,20 @@ pub(crate) async fn update(
     }
     let cluster = state.cluster().ok_or(Refusal::NoCluster)?;
     let wanted = changed(cluster.spec.clone(), change.spec.clone())?;
+    if !cluster.spec.encrypted && state.would_encrypt(&wanted) {
+        let tested = membership::test_tunnel_ports(&agent.others, &state).await;
+        tested.map_err(|reason| {
+            Refusal::Unusable(format!("the cluster stays unencrypted, because {reason}"))
+        })?;
+    }
     let updating =
         manager.command(|draft| command::update_cluster(draft, change.version, wanted.clone()));
     updating.await?;
     Ok(reference(cluster.id))
+}
+
+pub(crate) async fn await_tunnel_probe(agent: &Handle) -> Result<bool, Refusal> {
+    Ok(membership(agent)?.await_tunnel_probe().await?)
 }
 
 pub(crate) async fn show_authority(agent: &ThisNode) -> Result<Authority, Refusal> {

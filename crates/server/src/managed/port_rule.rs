@@ -61,7 +61,6 @@ pub(crate) fn idle(state: &State, served: &[Port]) -> Vec<Port> {
         let row = rows
             .entry(number)
             .or_insert_with(|| row(number, "", &Limits::default()));
-        row.service.clone_from(&bypass.name);
         row.name.clone_from(&bypass.name);
         Firewall::Bypass.as_str().clone_into(&mut row.firewall);
     }

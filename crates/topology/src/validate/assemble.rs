@@ -71,7 +71,7 @@ impl Parts {
         let backends = numbering.backends.into_iter().collect();
         Topology {
             steering: Steering::default(),
-            bypasses: Bypasses::none(),
+            bypasses: Bypasses::default(),
             data_path_port: self.data_path_port,
             ingress: self.networks.ingress.map(|it| {
                 let subnets = it.subnets.map(|subnet| subnet.value);

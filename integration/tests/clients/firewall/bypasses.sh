@@ -49,4 +49,8 @@ refuses '' reaches 0.5
 on n2 rm --force guest >/dev/null
 container site
 reaches "$PATIENCE"
-on n2 rm --force site >/dev/null
+# A renamed container keeps its bypass.
+on n2 rename site shop
+on n2 restart -t 0 shop >/dev/null
+eventually reaches 1
+on n2 rm --force shop >/dev/null

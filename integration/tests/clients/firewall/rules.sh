@@ -49,6 +49,9 @@ rules silent ufw --force enable
 notices ufw
 prints '*ufw allow 7000/udp*' ask n2 status
 rules open ufw allow 7000
+# A firewall that denies by default, and allows what netd needs, is no fault.
+ufw n2 allow 4789/udp >&2
+refuses '' grep 'by UDP port 4789\|drops received' <<<"$(ask n2 status; ask n2 doctor || true)"
 rules silent ufw deny 7000
 for node in n2 n3; do
     ufw $node --force disable >&2
@@ -65,3 +68,8 @@ for node in n2 n3; do
     legacy $node -A INPUT -p udp --dport 7000 -j DROP
 done
 rules silent legacy -A INPUT -p tcp --dport 7000 -j DROP
+
+# With two firewalls, the advice opens both.
+chain n2 inet 'input priority 0' counter
+notices 'nftables with iptables-legacy'
+prints '*nft insert rule*&& iptables-legacy -I INPUT -p tcp --dport 7000 -j ACCEPT*' ask n2 status

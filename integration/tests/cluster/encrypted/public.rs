@@ -42,6 +42,10 @@ fn a_public_node_joins_with_an_open_port_and_encrypts_the_cluster() -> Result<()
         says 'Nodes: *1,' netctl cluster inspect
         says 'Encrypted: *no, until a node has a public address' netctl cluster inspect
         ip netns exec {n2} nft delete table inet wall
+        ip netns exec {n1} nft 'table inet wall {{ chain wall {{ type filter hook input priority 0; udp dport 51820 drop; }}; }}'
+        says 'on node n1, no probe has arrived' enter
+        says 'stays unencrypted.*on node n1' netctl cluster update --encrypted
+        ip netns exec {n1} nft delete table inet wall
         says 'The cluster encrypts all networks' enter
         soon says '{MARKER}' ip netns exec $CLIENT curl -sfm1 http://{private}:{PORT}/"#
     );

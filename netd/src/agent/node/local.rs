@@ -37,7 +37,7 @@ impl NodeAgent {
             let topology = Arc::make_mut(&mut loaded.topology);
             self.conflicts = Arc::new(topology.add_local(&self.config.node, &self.local));
         }
-        if self.config.source.is_managed() && !self.desired_state.is_alone {
+        if self.config.source.is_managed() {
             let bypasses = &self.edge.get().bypasses;
             Arc::make_mut(&mut loaded.topology)
                 .bypasses

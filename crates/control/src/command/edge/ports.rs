@@ -109,7 +109,7 @@ fn list(names: BTreeSet<&str>) -> String {
     Vec::from_iter(names.into_iter().take(MAX_NAMES).chain(more)).join(", ")
 }
 
-/// What an address exposes of the cluster's services.
+/// The cluster's services that an address exposes.
 #[derive(Debug)]
 pub struct Exposure<'a> {
     state: &'a State,

@@ -47,7 +47,7 @@ fn a_node_joins_a_cluster_that_has_to_encrypt_only_with_a_tested_port() {
     let untested = Err(JoinObstacle::Untested);
     for (before, address, is_reached, answer, after) in [
         (AUTO, PRIVATE, false, Ok(false), AUTO),
-        (AUTO, PUBLIC, false, untested, AUTO),
+        (AUTO, PUBLIC, false, untested.clone(), AUTO),
         (AUTO, PUBLIC, true, Ok(true), BEGUN),
         (BEGUN, PRIVATE, false, untested, BEGUN),
         (BEGUN, PUBLIC, true, Ok(false), BEGUN),
@@ -66,7 +66,7 @@ fn a_join_does_not_begin_encryption_that_would_break_the_cluster() {
     let taken = Err(JoinObstacle::PortPublished(TUNNEL_PORT));
     let rows: [(fn(&mut World), _); 5] = [
         (lose_tunnel, Err(JoinObstacle::NodeCannotEncrypt)),
-        (|world| publish(world, Protocol::Udp), taken),
+        (|world| publish(world, Protocol::Udp), taken.clone()),
         (run_container, taken),
         (|world| publish(world, Protocol::Tcp), Ok(true)),
         (

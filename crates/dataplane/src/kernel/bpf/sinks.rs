@@ -1,4 +1,4 @@
-//! The sinks: two sockets that get the packets which the host's firewall has admitted (`ebpf/src/firewall/sink.rs`).
+//! The sinks: two sockets that get the packets which the host's firewall has admitted (`ebpf/src/mesh/firewall/sink.rs`).
 //!
 //! They exist only while a process has them open. Each netd replaces those of its predecessor.
 

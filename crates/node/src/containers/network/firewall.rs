@@ -9,6 +9,7 @@ use topology::LocalPort;
 
 use crate::containers::Containers;
 use crate::containers::bypasses::{StoredBypasses, of_container};
+use crate::containers::record::Record;
 use crate::host::lock;
 
 impl Containers {
@@ -54,6 +55,20 @@ impl Containers {
         }
         self.0.network.publish(places);
         Ok(())
+    }
+
+    /// Gives a renamed container the bypasses that its ports have had under the former name, so that it goes on answering.
+    pub(in crate::containers) fn copy_bypasses(
+        &self,
+        renamed: &Record,
+        former_name: &str,
+    ) -> io::Result<()> {
+        let bypasses = &mut lock(&self.0.network.places).bypasses;
+        let had_bypass =
+            |port: &Bypass| bypasses.firewall(former_name, port.number()) == Firewall::Bypass;
+        let mut next = bypasses.all().clone();
+        next.extend(of_container(renamed).filter(had_bypass));
+        bypasses.replace(next)
     }
 }
 

@@ -86,11 +86,19 @@ fn a_rollback_brings_no_bypass_back() {
 #[test]
 fn a_takeover_keeps_the_ports_of_the_swarm_open() {
     let mut world = new_cluster();
-    world.admit(Request {
-        origin: Origin::Takeover,
-        ..Verb::Create(web(80, None)).into()
-    });
+    let take_over = |world: &mut World| {
+        let verb = put(&world.state, web(80, None));
+        world.admit(Request {
+            origin: Origin::Takeover,
+            ..verb.into()
+        });
+    };
+    take_over(&mut world);
     assert_eq!(listed(&world), ["web 80"]);
+    // `netctl migrate back` updates the service, too.
+    set(&mut world, 80, Obey).unwrap();
+    take_over(&mut world);
+    assert!(listed(&world).is_empty());
 }
 
 #[test]

@@ -17,7 +17,7 @@ use aya_ebpf::{
     macros::btf_map,
 };
 
-use crate::{drops::now_ns, fragments, global::global, maps::KeySlot, skb::Skb};
+use crate::{drops::now_ns, fragments, global::global, maps::KeySlot, route, skb::Skb};
 
 #[btf_map]
 static FIREWALL: Array<FirewallState, 1> = Array::new();
@@ -31,7 +31,7 @@ static REFUSALS: LruHashMap<RefusalKey, Refusals, 1024> = LruHashMap::new();
 
 /// Decides about a packet without a flow; [`Verdict::UNDECIDED`] if the packet may open one.
 #[inline(always)]
-pub(crate) fn check(
+pub(super) fn check(
     skb: Skb,
     net: NetId,
     service: &Service,
@@ -129,8 +129,9 @@ fn conclude(
         }
         return Ok(Verdict::UNDECIDED);
     }
-    // The last packets of connections that have ended are no attempts.
-    if header.may_open() {
+    // The last packets of connections that have ended are no attempts. No rule can admit a client of a floating address that
+    // another node holds.
+    if header.may_open() && route::stays_here(skb, header) {
         // SAFETY: the pointer came from the map during this run. CPUs that count at the same moment count once.
         let earlier = refusals.map_or(0, |refusals| unsafe { (*refusals).count });
         let counted = Refusals {
