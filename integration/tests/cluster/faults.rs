@@ -245,9 +245,9 @@ fn nothing_is_left(lab: &Lab) -> Result<()> {
                 .map(|it| String::from_utf8_lossy(&it).replace('\0', " "))
                 .collect())
         };
-        // netd, and the processes that hold its DNS and API sockets during a restart.
+        // netd, and the processes that hold its DNS sockets, API sockets and sinks during a restart.
         wait::until(RECOVERY_TIMEOUT, "no process of a task is left", || {
-            words().is_ok_and(|it| it.len() <= 3)
+            words().is_ok_and(|it| it.len() <= 4)
         })
         .with_context(|| format!("{node}: {:?}", words()))?;
     }
