@@ -1,4 +1,4 @@
-# Scrapes all nodes of a netd cluster; docs/monitoring.md has the steps.
+# Scrapes all nodes of a netd cluster; docs/operate/monitoring.md has the steps.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -1,6 +1,6 @@
 //! Every key of the Compose Specification, with its form and its effect on a cluster.
 //!
-//! A key is applied unless its row gives the reason for a warning or a refusal. `docs/compose-keys.md` has the same table.
+//! A key is applied unless its row gives the reason for a warning or a refusal. `docs/reference/compose-keys.md` has the same table.
 
 use crate::shape::Shape::{Any, Fields, IntegerOr, List, Named, Required, Set, Short, Whole};
 use crate::shape::{Key, Scalar, Shape, Support};

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Number of the format of everything stored and sent. `docs/compatibility.md` lists the formats.
+/// Number of the format of everything stored and sent. `docs/reference/compatibility.md` lists the formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Format(u16);
 

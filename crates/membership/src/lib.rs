@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Managers run tasks as workers do, by a session with the leader, which may be on the same node. The states of a
-//! membership are in `docs/control-plane.md`.
+//! membership are in `docs/internals/control-plane.md`.
 #![forbid(unsafe_code)]
 
 mod address;

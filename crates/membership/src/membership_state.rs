@@ -14,7 +14,7 @@ use super::{InitRequest, MembershipError, MembershipStatus, NodeContext, init, l
 use model::chain;
 use node::agent::DesiredState;
 
-/// State of a node's membership. `docs/control-plane.md` has the diagram of its changes.
+/// State of a node's membership. `docs/internals/control-plane.md` has the diagram of its changes.
 #[derive(Debug)]
 pub(super) enum MembershipState {
     NoCluster,

@@ -1,6 +1,6 @@
 //! The table of obstacles. An entry declares the code, the way in which `--ignore` accepts it, and its line in the manual.
 //!
-//! To add an obstacle, add an entry and a row in `tests/`, and generate `docs/obstacles.md` again:
+//! To add an obstacle, add an entry and a row in `tests/`, and generate `docs/reference/obstacles.md` again:
 //! `NETD_WRITE_DOCS=1 cargo xtask test reference_is_current`. Scripts use the names, so none may change.
 
 use std::fmt;

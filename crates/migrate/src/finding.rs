@@ -106,7 +106,7 @@ pub enum Ignore {
 #[derive(Debug, thiserror::Error)]
 pub enum IgnoreError {
     /// Its first part is in no row of the table.
-    #[error("{0} is not the code of an obstacle: see docs/obstacles.md")]
+    #[error("{0} is not the code of an obstacle: see docs/reference/obstacles.md")]
     Unknown(String),
     /// The operator has to remove the cause.
     #[error("the obstacle {0} cannot be accepted")]
@@ -262,7 +262,7 @@ mod tests {
         for (word, expected) in [
             (
                 "task:web",
-                "task is not the code of an obstacle: see docs/obstacles.md",
+                "task is not the code of an obstacle: see docs/reference/obstacles.md",
             ),
             ("absent:n2", "the obstacle absent cannot be accepted"),
             (

@@ -89,7 +89,7 @@ fn known_names<'a>(survey: &'a Survey, journal: &'a Journal) -> BTreeSet<&'a str
 fn mistake(word: &str) -> Finding {
     let reason = match Ignore::pair(word, "") {
         Err(error @ (IgnoreError::Unacceptable(_) | IgnoreError::MissingObject(..))) => error.to_string(),
-        _ => "it is neither the code of an obstacle nor the name of a service, container, node, volume or network: see docs/obstacles.md".to_owned(),
+        _ => "it is neither the code of an obstacle nor the name of a service, container, node, volume or network: see docs/reference/obstacles.md".to_owned(),
     };
     Finding::new(Code::UnknownName, format!("--ignore {word}: {reason}"))
 }

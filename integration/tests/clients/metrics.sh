@@ -64,8 +64,8 @@ done
 
 # The manual has every metric, and the rules and panels use no other.
 names() { grep -oh '\bnetd_[a-z_]*' "$@" | sort -u; }
-prints '' comm -23 <(names <(grep '^# TYPE' all.txt)) <(names "$CONTRIB/../docs/monitoring.md")
-prints '' comm -23 <(names alerts.yml "$CONTRIB/grafana.json") <(names "$CONTRIB/../docs/monitoring.md")
+prints '' comm -23 <(names <(grep '^# TYPE' all.txt)) <(names "$CONTRIB/../docs/operate/monitoring.md")
+prints '' comm -23 <(names alerts.yml "$CONTRIB/grafana.json") <(names "$CONTRIB/../docs/operate/monitoring.md")
 python3 -c '
 import json, sys
 for panel in json.load(sys.stdin)["panels"]:

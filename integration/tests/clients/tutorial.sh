@@ -1,4 +1,4 @@
-# The commands of docs/tutorial.md. examples/https gets its certificates from Debian's pebble, and keeps them through a drain.
+# The commands of docs/start/tutorial.md. examples/https gets its certificates from Debian's pebble, and keeps them through a drain.
 source "$(dirname "$0")/prelude.sh"
 need openssl restic
 source "$HERE/s3.sh"
@@ -35,7 +35,7 @@ serve_s3 8350
 # The reader's values, which are the first block.
 N1=n1 N2=n2 N3=n3 PACKAGE=$(echo v1/*) REPOSITORY=s3:http://$ca:8350/backups CREDENTIALS=keys PASSWORD_FILE=password
 export DOMAIN=example.test COMPOSE_FILE=$HERE/../../../examples/https/compose.yaml:test.yaml
-awk '/^```$/ { file = "" } file { print >file } /^```sh$/ { file = "block" ++count }' "$HERE/../../../docs/tutorial.md"
+awk '/^```$/ { file = "" } file { print >file } /^```sh$/ { file = "block" ++count }' "$HERE/../../../docs/start/tutorial.md"
 prints 'block1 block2 block3 block4 block5 block6' echo block*
 netctl() { "$PROGRAMS/netctl" "$@"; }
 curl() { outside curl -sS --noproxy '*' --cacert root.pem --connect-to "::$NODE:" "$@"; }

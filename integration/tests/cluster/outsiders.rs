@@ -1,5 +1,5 @@
 //! Load balancers outside the cluster: DNS, `netctl watch` and health URLs. HAProxy gets the
-//! configurations of `docs/load-balancers.md`.
+//! configurations of `docs/network/load-balancers.md`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,7 +17,7 @@ use integration::{binaries, can_make_labs, command, netns, wait};
 
 use super::{PORT, alone};
 
-const MANUAL: &str = include_str!("../../../docs/load-balancers.md");
+const MANUAL: &str = include_str!("../../../docs/network/load-balancers.md");
 const LIMIT: Duration = Duration::from_secs(30);
 const ALL: [&str; 3] = ["n1", "n2", "n3"];
 /// The name of each HAProxy's files, and its port.

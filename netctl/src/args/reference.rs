@@ -1,4 +1,4 @@
-//! Generates `docs/commands.md` from the command line, and checks that the page is current.
+//! Generates `docs/reference/commands.md` from the command line, and checks that the page is current.
 
 use std::fmt::Write as _;
 use std::{env, fs};
@@ -7,7 +7,7 @@ use clap::{Arg, Command, CommandFactory as _};
 
 use super::Args;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/commands.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/commands.md");
 const REWRITE: &str = "NETD_WRITE_DOCS=1 cargo xtask test reference_is_current";
 
 #[test]
@@ -23,7 +23,7 @@ fn the_commands_reference_is_current() {
         fs::write(PAGE, &page).unwrap();
     }
     let is_current = fs::read_to_string(PAGE).is_ok_and(|it| it == page);
-    assert!(is_current, "docs/commands.md is outdated: run `{REWRITE}`");
+    assert!(is_current, "docs/reference/commands.md is outdated: run `{REWRITE}`");
 }
 
 /// Appends the sections of a command and of its subcommands.

@@ -1,4 +1,4 @@
-//! Generates `docs/settings.md` from the table of settings, and checks that the page is current.
+//! Generates `docs/reference/settings.md` from the table of settings, and checks that the page is current.
 
 use std::fmt::Write as _;
 use std::{env, fs};
@@ -6,10 +6,10 @@ use std::{env, fs};
 use super::command_line;
 use super::settings::{Kind, SETTINGS, Setting, declared};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/settings.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/settings.md");
 const REWRITE: &str = "NETD_WRITE_DOCS=1 cargo xtask test reference_is_current";
 const INTRODUCTION: &str = "\
-Each setting has three spellings: `state_dir` in [`/etc/netd/netd.toml`](operations.md#settings), `NETD_STATE_DIR` in
+Each setting has three spellings: `state_dir` in [`/etc/netd/netd.toml`](../operate/operations.md#settings), `NETD_STATE_DIR` in
 the environment, and `--state-dir` on the command line. Later ones win. In the file, a list is one string with commas.
 
 | key | value | meaning | default |
@@ -19,29 +19,29 @@ the environment, and `--state-dir` on the command line. Later ones win. In the f
 /// Pages of the manual, and the keys that each explains.
 #[rustfmt::skip]
 const GUIDES: &[(&str, &str)] = &[
-    ("access.md#tokens", "api_address api_tls"),
-    ("addresses.md#clouds", "address_hook"),
+    ("../operate/access.md#tokens", "api_address api_tls"),
+    ("../network/addresses.md#clouds", "address_hook"),
     ("compatibility.md#map-layouts", "replace_layout"),
-    ("containers.md#logs", "log_driver log_options"),
+    ("../applications/containers.md#logs", "log_driver log_options"),
     ("discovery.md", "catalog_address catalog_addresses"),
     ("docker.md#other-machines", "docker_address docker_certificates docker_cluster_address"),
     ("docker.md#the-whole-cluster-as-one-host", "docker_cluster_socket docker_cluster_strategy"),
-    ("encryption.md#nat", "private_addr"),
-    ("gossip.md", "local join discovery gossip_key_file"),
+    ("../network/encryption.md#nat", "private_addr"),
+    ("../internals/gossip.md", "local join discovery gossip_key_file"),
     ("host.md#audit", "audit_interval"),
     ("host.md#forwarding", "forwarding"),
     ("host.md#kernels", "attach"),
-    ("images.md#registries", "registry_mirror insecure_registry"),
-    ("load-balancers.md", "dns_address dns_zone dns_clients health_address"),
-    ("monitoring.md#prometheus", "metrics_address"),
+    ("../applications/images.md#registries", "registry_mirror insecure_registry"),
+    ("../network/load-balancers.md", "dns_address dns_zone dns_clients health_address"),
+    ("../operate/monitoring.md#prometheus", "metrics_address"),
     ("names.md#other-names", "dns"),
-    ("operations.md#sockets", "socket docker_socket"),
-    ("operations.md#state-directory", "instance state_dir"),
-    ("performance.md#masquerading-in-ebpf", "masquerade masquerade_ports"),
-    ("ports.md#who-may-connect", "ingress_from"),
-    ("services.md#generic-resources", "generic_resources"),
-    ("topology.md", "static"),
-    ("ui.md#for-a-team", "ui_address ui_tls"),
+    ("../operate/operations.md#sockets", "socket docker_socket"),
+    ("../operate/operations.md#state-directory", "instance state_dir"),
+    ("../network/performance.md#masquerading-in-ebpf", "masquerade masquerade_ports"),
+    ("../network/ports.md#who-may-connect", "ingress_from"),
+    ("../applications/services.md#generic-resources", "generic_resources"),
+    ("../internals/topology.md", "static"),
+    ("../operate/ui.md#for-a-team", "ui_address ui_tls"),
 ];
 
 #[test]
@@ -51,7 +51,7 @@ fn the_settings_reference_is_current() {
         fs::write(PAGE, &page).unwrap();
     }
     let is_current = fs::read_to_string(PAGE).is_ok_and(|it| it == page);
-    assert!(is_current, "docs/settings.md is outdated: run `{REWRITE}`");
+    assert!(is_current, "docs/reference/settings.md is outdated: run `{REWRITE}`");
 }
 
 fn page() -> String {

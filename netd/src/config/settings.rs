@@ -2,7 +2,7 @@
 //! the help and the default: `state_dir` is also `NETD_STATE_DIR` and `--state-dir`.
 //!
 //! To add a setting, add an entry, read it in [`Given::config`](super::Given::config), and generate
-//! `docs/settings.md` again: `NETD_WRITE_DOCS=1 cargo xtask test reference_is_current`.
+//! `docs/reference/settings.md` again: `NETD_WRITE_DOCS=1 cargo xtask test reference_is_current`.
 
 use Kind::{List, Number, Switch, Text};
 

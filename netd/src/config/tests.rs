@@ -320,7 +320,7 @@ fn a_word_that_is_no_level_does_not_silence_the_log() {
 
 #[test]
 fn the_settings_in_the_documentation_are_right() {
-    let page = include_str!("../../../docs/operations.md");
+    let page = include_str!("../../../docs/operate/operations.md");
     let (_, rest) = page.split_once("```toml\n").unwrap();
     let (example, _) = rest.split_once("```").unwrap();
     let config = typed("").over(written(example)).config().unwrap();

@@ -205,7 +205,7 @@ mod tests {
 
     #[test]
     fn the_example_in_the_documentation_is_right() {
-        let page = include_str!("../../../docs/topology.md");
+        let page = include_str!("../../../docs/internals/topology.md");
         let (_, rest) = page.split_once("```toml\n").unwrap();
         let (example, _) = rest.split_once("```").unwrap();
         assert_eq!(loaded(example).unwrap().topology.services.len(), 1);

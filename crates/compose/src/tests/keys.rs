@@ -98,7 +98,7 @@ fn every_other_key_is_warned_of_or_refused() {
 
 #[test]
 fn the_manual_has_every_key_under_its_effect() {
-    let manual = fs::read_to_string(testdata("../../../docs/compose-keys.md")).unwrap();
+    let manual = fs::read_to_string(testdata("../../../docs/reference/compose-keys.md")).unwrap();
     for (path, _, support) in rows(PROJECT, "") {
         let name = path.rsplit('.').next().unwrap();
         let start = match support {

@@ -1,6 +1,6 @@
 //! The findings about a request. An entry of the table declares a code, its severity, and its lines in the manual.
 //!
-//! To add a finding, add an entry and a row in `admission/tests`, and generate `docs/findings.md` again:
+//! To add a finding, add an entry and a row in `admission/tests`, and generate `docs/reference/findings.md` again:
 //! `NETD_WRITE_DOCS=1 cargo xtask test reference_is_current`. Scripts look for the names, so none may change.
 
 use std::fmt;

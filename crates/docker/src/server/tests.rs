@@ -34,7 +34,7 @@ fn a_path_may_begin_with_a_version() {
 
 /// All calls of the Engine API 1.51, with a name for each `{}`.
 const CALLS: &str = include_str!("calls.txt");
-const PAGE: &str = include_str!("../../../../docs/docker.md");
+const PAGE: &str = include_str!("../../../../docs/reference/docker.md");
 
 #[tokio::test]
 async fn the_page_names_the_calls_that_are_not_answered() {

@@ -221,7 +221,7 @@ fn examine_machine(machine: &Machine, groups: &[Group], remarks: &mut Remarks) {
     }
     let waiting = || groups.iter().filter(|it| it.phase == Phase::Swarm);
     for &code in facts.defaults.iter().filter(|_| waiting().next().is_some()) {
-        remarks.add(code, format!("{node}: netd does not take the {code} of dockerd for its tasks: first state it in netd's settings or in the services, as docs/migrating.md says"));
+        remarks.add(code, format!("{node}: netd does not take the {code} of dockerd for its tasks: first state it in netd's settings or in the services, as docs/start/migrating.md says"));
     }
     if !facts.chains.is_empty() && waiting().next().is_some() {
         remarks.add(Code::Chains, format!("{node}: the firewall has rules of its own in {}, and none holds for the moved ports until `netctl port firewall obey` ends their bypass, nor one about dockerd's bridges or subnets for the outbound traffic of its tasks: see the labels netd.ports.from and netd.allow.to", list(&facts.chains)));
@@ -245,7 +245,7 @@ fn examine_machine(machine: &Machine, groups: &[Group], remarks: &mut Remarks) {
     }
     if !facts.settings.is_empty() {
         remarks.notes.insert(format!(
-            "{node}: netd does not read daemon.json, which has {}: see docs/migrating.md",
+            "{node}: netd does not read daemon.json, which has {}: see docs/start/migrating.md",
             list(&facts.settings)
         ));
     }

@@ -1,14 +1,14 @@
-//! Generates `docs/obstacles.md` from the table of codes.
+//! Generates `docs/reference/obstacles.md` from the table of codes.
 
 use std::fmt::Write as _;
 use std::{env, fs};
 
 use crate::code::{Acceptance, Code};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/obstacles.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/obstacles.md");
 const REWRITE: &str = "NETD_WRITE_DOCS=1 cargo xtask test reference_is_current";
 const INTRODUCTION: &str = "\
-Each reason for which [`netctl migrate`](migrating.md) refuses has a code. A message that ends with `(or use --ignore WORD)` can be
+Each reason for which [`netctl migrate`](../start/migrating.md) refuses has a code. A message that ends with `(or use --ignore WORD)` can be
 accepted with that word. `plan --format json` lists obstacles under `Findings`, each with its `Code`, `Object` and `Message`.
 
 `--ignore` refuses an unknown code before a colon. `plan`, `status`, `prepare`, `move`, `back` and `finish` also refuse a word that is
@@ -46,5 +46,5 @@ fn the_obstacles_reference_is_current() {
         fs::write(PAGE, &page).unwrap();
     }
     let is_current = fs::read_to_string(PAGE).is_ok_and(|stored| stored == page);
-    assert!(is_current, "docs/obstacles.md is outdated: run `{REWRITE}`");
+    assert!(is_current, "docs/reference/obstacles.md is outdated: run `{REWRITE}`");
 }

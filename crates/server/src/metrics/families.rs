@@ -1,4 +1,4 @@
-//! The names, help and labels of all metrics. `docs/monitoring.md` lists them for operators.
+//! The names, help and labels of all metrics. `docs/operate/monitoring.md` lists them for operators.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -3,7 +3,7 @@ source "$(dirname "$0")/prelude.sh"
 need mariadbd mariadb-dump redis-server
 
 # manual HEADING KEY: a value in the recipe.
-manual() { sed -n "/^### $1\$/,/^#/ s/^ *$2: //p" "$HERE/../../../docs/backups.md"; }
+manual() { sed -n "/^### $1\$/,/^#/ s/^ *$2: //p" "$HERE/../../../docs/data/backups.md"; }
 
 # server NAME HEADING COMMAND
 server() {

@@ -1,14 +1,14 @@
-//! Generates `docs/findings.md` from the table of codes.
+//! Generates `docs/reference/findings.md` from the table of codes.
 
 use std::fmt::Write as _;
 use std::{env, fs};
 
 use crate::command::{Code, Severity};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/findings.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/findings.md");
 const REWRITE: &str = "NETD_WRITE_DOCS=1 cargo xtask test reference_is_current";
 const INTRODUCTION: &str = "\
-Managers judge each change of a service by [seven rules](rules.md). A message about such a change ends with its code, as in
+Managers judge each change of a service by [seven rules](../start/rules.md). A message about such a change ends with its code, as in
 `[forked-data]`. The codes are the same for netctl, Docker's clients and the web UI. Scripts may rely on them, but not on the texts.
 ";
 const SECTIONS: [(Severity, &str); 2] = [
@@ -41,5 +41,5 @@ fn the_findings_reference_is_current() {
         fs::write(PAGE, &page).unwrap();
     }
     let is_current = fs::read_to_string(PAGE).is_ok_and(|stored| stored == page);
-    assert!(is_current, "docs/findings.md is outdated: run `{REWRITE}`");
+    assert!(is_current, "docs/reference/findings.md is outdated: run `{REWRITE}`");
 }
