@@ -3,7 +3,7 @@
 //! Path of a command: [`args`] parses it, [`run`] sends its requests to netd, [`noun`] formats
 //! each kind of object, [`output`] writes a table, JSON or a template. A command that waits for
 //! services asks [`judge`] whether they have converged.
-//! Results go to standard output, everything else to standard error.
+//! Results go to standard output, every [`message`] to standard error.
 
 #![forbid(unsafe_code)]
 
@@ -11,13 +11,14 @@ mod args;
 mod cell;
 mod failure;
 mod judge;
+mod message;
 mod noun;
 mod output;
 mod remote;
 mod run;
 mod watch;
 
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter};
 use std::process::ExitCode;
 
 use clap::{ArgMatches, FromArgMatches as _};
@@ -33,10 +34,9 @@ fn main() -> ExitCode {
     let Err(failure) = execute(args, &matches) else {
         return ExitCode::SUCCESS;
     };
-    let (code, message) = failure.outcome();
-    if let Some(message) = message {
-        // The exit code reports the failure, too.
-        let _ = writeln!(io::stderr(), "netctl: {}", output::plain(&message));
+    let (code, text) = failure.outcome();
+    if let Some(text) = text {
+        message::error(&text);
     }
     code
 }

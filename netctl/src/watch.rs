@@ -1,7 +1,7 @@
 //! `--watch`: asks every second, and shows what is new.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::Write;
 use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
@@ -11,6 +11,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::cell;
 use crate::failure::Failure;
+use crate::message;
 use crate::noun::{drops, flow};
 use crate::output::{Listing, Row, Shown, Style, Width};
 
@@ -89,8 +90,7 @@ impl Pace {
             // A revoked token does not return.
             Err(error) if self.answered && error.status() != Some(401) => {
                 if !self.silent {
-                    // The watch is worth more than this message.
-                    let _ = writeln!(io::stderr(), "netctl: {error}; waiting for netd");
+                    message::warning(&format!("{error}; waiting for netd"));
                 }
                 self.silent = true;
                 Ok(None)

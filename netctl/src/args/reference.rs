@@ -23,7 +23,10 @@ fn the_commands_reference_is_current() {
         fs::write(PAGE, &page).unwrap();
     }
     let is_current = fs::read_to_string(PAGE).is_ok_and(|it| it == page);
-    assert!(is_current, "docs/reference/commands.md is outdated: run `{REWRITE}`");
+    assert!(
+        is_current,
+        "docs/reference/commands.md is outdated: run `{REWRITE}`"
+    );
 }
 
 /// Appends the sections of a command and of its subcommands.

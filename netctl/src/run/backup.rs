@@ -16,6 +16,7 @@ use super::progress::poll;
 use crate::args::backup::{BackupVerb, FromRepository, RecoverNode};
 use crate::cell;
 use crate::failure::Failure;
+use crate::message;
 use crate::noun::backup::{ago, describe};
 
 pub(super) async fn execute(
@@ -146,7 +147,7 @@ async fn now(
                     "it was removed, or backups were disabled".to_owned(),
                     |it| format!("{}: {}", it.state, it.message),
                 );
-                warn(&[format!("{name}: {reason}")]);
+                message::error(&format!("{name}: {reason}"));
                 result = Err(Failure::Incomplete);
             }
         }

@@ -11,6 +11,7 @@ use super::stream::{End, INTERRUPT, StreamOptions, TERMINATE, converse, passed_s
 use super::{copy, image, login, usage};
 use crate::args::container::{AlterVerb, ContainerVerb, ExecArgs, Pull, Run};
 use crate::failure::Failure;
+use crate::message;
 use crate::noun::container::describe;
 
 /// The status of "no such image".
@@ -212,7 +213,7 @@ pub(super) async fn exec(client: &Client, args: ExecArgs) -> Result<(), Failure>
     };
     match talk.await {
         Err(Failure::NotStarted(reason)) => {
-            complain(&reason);
+            message::error(&reason);
             Err(Failure::Exit(NO_COMMAND))
         }
         end => ended(end?),
@@ -255,11 +256,11 @@ pub(super) async fn start_new(
         Ok(started) => started,
         Err(Failure::Client(error @ ClientError::Refused { .. })) => {
             let reason = error.to_string();
-            complain(&reason);
+            message::error(&reason);
             return Err(Failure::Exit(code(&reason)));
         }
         Err(error) => {
-            complain(&error.outcome().1.unwrap_or_default());
+            message::error(&error.outcome().1.unwrap_or_default());
             return Err(Failure::Exit(NO_CONTAINER));
         }
     };
@@ -318,11 +319,6 @@ fn is_confirmed(question: &str) -> Result<bool, Failure> {
         .and_then(|()| io::stdin().read_line(&mut answer))
         .map_err(Failure::Start)?;
     Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
-}
-
-fn complain(reason: &str) {
-    // The exit code reports the failure, too.
-    let _ = writeln!(io::stderr(), "netctl: {}", crate::output::plain(reason));
 }
 
 /// Makes a container, and pulls its image before if that is needed.

@@ -7,6 +7,7 @@ use api::{Client, ClientError, NodeApi as _, Resource};
 use super::print::{say, warn};
 use crate::args::FormatArg;
 use crate::failure::Failure;
+use crate::message;
 use crate::output::{Shown, inspect};
 
 /// The objects found, and the errors for the others.
@@ -83,7 +84,9 @@ impl Found<String> {
 impl<T> Found<T> {
     /// Reports the refusals.
     fn complain(&self) -> Result<(), Failure> {
-        warn(&self.refusals);
+        for refusal in &self.refusals {
+            message::error(refusal);
+        }
         self.refusals
             .is_empty()
             .then_some(())

@@ -9,6 +9,7 @@ use api::{Client, Event, HistoryQuery, NodeApi as _, Timestamp};
 use super::print::warn;
 use crate::args::monitoring::Events;
 use crate::failure::Failure;
+use crate::message;
 use crate::output::Listing;
 use crate::watch::Pace;
 
@@ -36,7 +37,7 @@ pub(super) async fn show(
             query.since = history.events.first().map(|it| it.time);
         }
         if shown.is_none() && history.events.is_empty() && !is_watching {
-            history.warnings.push("no events match".to_owned());
+            message::note("no events match");
         }
         if history.warnings != warned {
             warn(&history.warnings);

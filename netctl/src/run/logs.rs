@@ -9,6 +9,7 @@ use api::{Client, ErrorBody, Feed, Feeder, NodeApi as _};
 use super::{stack, until_interrupted};
 use crate::args::managed::Logs;
 use crate::failure::Failure;
+use crate::message;
 use crate::noun::log;
 use crate::output::{Format, Listing, OutputError, Style, plain};
 
@@ -87,7 +88,7 @@ async fn print(
             LogEvent::Missing(what) => {
                 is_complete = false;
                 // A closed standard error is no reason to stop.
-                let _ = writeln!(io::stderr(), "netctl: {}", what.message);
+                message::error(&what.message);
             }
         }
         if !logs.has_next() {

@@ -18,9 +18,9 @@ use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 
 use super::line::Line;
-use super::print::warn;
 use crate::args::machines::Health;
 use crate::failure::Failure;
+use crate::message;
 use crate::remote::ssh::Machine;
 pub(super) use add::add;
 use package::{Package, numbers};
@@ -94,7 +94,7 @@ impl Server {
     }
 
     async fn install(&self, package: &Package) -> Result<(), Failure> {
-        warn(&[format!("{}: installing {}", self.machine, package.version)]);
+        message::note(&format!("{}: installing {}", self.machine, package.version));
         let input = File::open(&package.file).map_err(|source| Failure::File {
             file: package.file.clone(),
             source,
@@ -183,11 +183,9 @@ async fn all<T>(
     outcome: &str,
 ) -> Result<Vec<T>, Failure> {
     let results: Vec<_> = stream::iter(steps).buffered(CONCURRENCY).collect().await;
-    warn(&Vec::from_iter(
-        results
-            .iter()
-            .filter_map(|it| Some(it.as_ref().err()?.explanation())),
-    ));
+    for failure in results.iter().filter_map(|result| result.as_ref().err()) {
+        message::error(&failure.explanation());
+    }
     results
         .into_iter()
         .map(Result::ok)

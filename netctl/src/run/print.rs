@@ -1,9 +1,10 @@
 //! Prints answers as the options of a command say, and warnings.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use crate::args::{FormatArg, ListArgs};
 use crate::failure::Failure;
+use crate::message;
 use crate::output::{self, Listing, OutputError, Row, Shown};
 
 /// Prints a list.
@@ -37,6 +38,6 @@ pub(super) fn say(lines: &[String], out: &mut impl Write) -> Result<(), Failure>
 
 pub(super) fn warn(warnings: &[String]) {
     for warning in warnings {
-        let _ = writeln!(io::stderr(), "netctl: {}", output::plain(warning));
+        message::warning(warning);
     }
 }

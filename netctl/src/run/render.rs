@@ -5,7 +5,7 @@
 
 use std::convert::Infallible;
 use std::fs;
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use api::{Catalog, CatalogQuery, Client, ClientError, NodeApi as _};
@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::args::watch::Watch;
 use crate::failure::Failure;
+use crate::message;
 use crate::output::OutputError;
 
 mod command;
@@ -84,7 +85,7 @@ async fn follow(
             let mut feed = client.catalog(query).await?;
             while let Some(catalog) = feed.next().await? {
                 if reported.take().is_some() {
-                    report("netd answers again");
+                    message::note("netd answers again");
                 }
                 has_answered = true;
                 if catalogs.borrow().as_ref() != Some(&catalog) {
@@ -103,7 +104,7 @@ async fn follow(
         }
         let text = failure.to_string();
         if reported.as_ref() != Some(&text) {
-            report(&format!("{text}; the output stays, waiting for netd"));
+            message::warning(&format!("{text}; the output stays, waiting for netd"));
         }
         reported = Some(text);
         sleep(RETRY).await;
@@ -171,7 +172,7 @@ impl<'a> Renderer<'a> {
             let Some(catalog) = catalog else { continue };
             match self.template.render(&catalog) {
                 Ok(text) => good = Some(text),
-                Err(failure) => report(&format!("{failure}; the output stays")),
+                Err(failure) => message::error(&format!("{failure}; the output stays")),
             }
             let Some(text) = &good else { continue };
             let applied = match self.write(text, out) {
@@ -181,13 +182,15 @@ impl<'a> Renderer<'a> {
             };
             retry = applied.err().map(|failure| {
                 let delay = retry.map_or(RETRY, |it| LONGEST_RETRY.min(it * 2));
-                let message = failure.outcome().1.unwrap_or_default();
-                report(&format!("{message}; next attempt in {delay:?}"));
+                let reason = failure.outcome().1.unwrap_or_default();
+                message::error(&format!("{reason}; next attempt in {delay:?}"));
                 delay
             });
         }
         if self.is_command_due {
-            report("the command has not succeeded for the present output: run it by hand");
+            message::warning(
+                "the command has not succeeded for the present output: run it by hand",
+            );
         }
         Ok(())
     }
@@ -205,7 +208,7 @@ impl<'a> Renderer<'a> {
         };
         if has_changed && let Some(line) = text.lines().position(|it| it.contains(REPLACEMENT)) {
             let line = line + 1;
-            report(&format!(
+            message::warning(&format!(
                 "line {line} of the output has U+FFFD in place of a control character in a name, tag or label"
             ));
         }
@@ -220,11 +223,6 @@ impl<'a> Renderer<'a> {
         }
         Ok(())
     }
-}
-
-fn report(message: &str) {
-    // The output matters more than this message.
-    let _ = writeln!(io::stderr(), "netctl: {message}");
 }
 
 #[cfg(test)]

@@ -30,6 +30,7 @@ use super::logs::{self, Origin};
 use super::print::{self, say};
 use crate::args::stack::{Source, StackVerb, Waiting, Wanted};
 use crate::failure::Failure;
+use crate::message;
 use crate::noun::stack::{describe_history, describe_plan};
 use crate::output::{Format, single};
 
@@ -442,7 +443,7 @@ async fn remove(
         });
         console.outcome.name = name;
         if let Err(failure) = console.conclude(removed.map_err(Failure::from)) {
-            console::complain(&failure.explanation());
+            message::error(&failure.explanation());
             result = Err(Failure::Incomplete);
         }
     }
@@ -469,7 +470,7 @@ fn config(source: &Source, quiet: bool, format: &str, out: &mut impl Write) -> R
         }
     };
     for warning in warnings {
-        console::complain(&format!("warning: {warning}"));
+        message::warning(&warning.to_string());
     }
     say(text.as_slice(), out)
 }

@@ -9,9 +9,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
 use super::input::confirm;
-use super::print::{object, warn};
+use super::print::object;
 use crate::args::migrate::{Migrate, MigrateVerb};
 use crate::failure::Failure;
+use crate::message;
 use crate::output::Shown;
 
 /// Time in which an interrupted move gives the ports back.
@@ -22,7 +23,7 @@ pub(super) async fn execute(
     args: Migrate,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let mut migration = Migration::new(client.clone(), args.options(), |it| warn(&[it]));
+    let mut migration = Migration::new(client.clone(), args.options(), |step| message::note(&step));
     match args.verb {
         MigrateVerb::Plan(format) => {
             let plan = migration.plan().await?;
@@ -76,7 +77,7 @@ async fn attended(
                 return Err(Failure::from(error));
             };
             for (finding, word) in offers {
-                warn(std::slice::from_ref(&finding.message));
+                message::warning(&finding.message);
                 if !ask(format!("Accept that (--ignore {word})?")).await {
                     return Err(Failure::Over("not accepted".to_owned()));
                 }
@@ -90,8 +91,8 @@ async fn attended(
     }
     match timeout(INTERRUPT_TIMEOUT, Box::pin(migration.interrupt())).await {
         Ok(Ok(())) => {}
-        Ok(Err(fault)) => warn(&[format!("the ports may stay switched: {fault}")]),
-        Err(_) => warn(&["the ports may stay switched: a cluster does not answer".to_owned()]),
+        Ok(Err(fault)) => message::warning(&format!("the ports may stay switched: {fault}")),
+        Err(_) => message::warning("the ports may stay switched: a cluster does not answer"),
     }
     Err(Failure::Over(ADVICE.to_owned()))
 }

@@ -10,6 +10,7 @@ use ui::{Codes, Session};
 
 use crate::args::monitoring::Ui;
 use crate::failure::Failure;
+use crate::message;
 use crate::output::OutputError;
 
 const PORT: u16 = 9324;
@@ -41,7 +42,7 @@ pub(super) async fn serve(
     let mut hint = "Open this link, which works once. Ctrl-C ends the UI.";
     loop {
         // The link matters, not the hint.
-        let _ = writeln!(io::stderr(), "{hint}");
+        message::note(hint);
         let written = writeln!(out, "http://{address}/#code={}", *codes.borrow_and_update());
         written
             .and_then(|()| out.flush())

@@ -6,11 +6,12 @@ use std::io::Write;
 use api::{Client, NodeApi as _, RebalanceRequest};
 
 use super::line::Line;
-use super::print::{self, say, warn};
+use super::print::{self, say};
 use super::progress::{poll, within};
 use crate::args::ListArgs;
 use crate::args::managed::Detach;
 use crate::failure::Failure;
+use crate::message;
 
 /// Waits for the run that a scheduled job has just started.
 pub(super) async fn follow_run(
@@ -48,10 +49,10 @@ pub(super) async fn follow_run(
         ))
     })?;
     if result.exit_code != 0 {
-        warn(&[format!(
+        message::error(&format!(
             "the run has failed: {}; see `netctl service logs {name}`",
             result.error
-        )]);
+        ));
         return Err(Failure::Exit(result.exit_code));
     }
     say(&[job.id], out)
@@ -65,10 +66,15 @@ pub(super) async fn rebalance(
     out: &mut impl Write,
 ) -> Result<(), Failure> {
     let plan = client.rebalance(request).await?;
-    warn(&plan.skipped);
-    print::rows(&plan.moves, list, out)?;
     let mut has_failed =
         !request.services.is_empty() && !plan.skipped.is_empty() && !request.dry_run;
+    let report = if has_failed {
+        message::error
+    } else {
+        message::warning
+    };
+    plan.skipped.iter().for_each(|reason| report(reason));
+    print::rows(&plan.moves, list, out)?;
     let services = BTreeSet::from_iter(plan.moves.iter().map(|it| &it.service));
     for name in services
         .into_iter()
@@ -83,7 +89,7 @@ pub(super) async fn rebalance(
         let error = within(detach.limit(), "; the moves go on", ending).await?;
         line.end();
         if !error.is_empty() {
-            warn(&[format!("{name} is not rebalanced: {error}")]);
+            message::error(&format!("{name} is not rebalanced: {error}"));
             has_failed = true;
         }
     }

@@ -17,6 +17,7 @@ use crate::args::Verbs;
 use crate::args::volume::{Place, VolumeVerb};
 use crate::failure::Failure;
 use crate::judge::is_job;
+use crate::message;
 use crate::noun::volume::{describe, progress};
 
 const POLL: Duration = Duration::from_millis(100);
@@ -228,10 +229,7 @@ async fn list_all(client: &Client) -> Result<Vec<Volume>, ClientError> {
         answer => return answer,
     };
     if !is_local(&error) {
-        let _ = writeln!(
-            io::stderr(),
-            "netctl: only this node's volumes are listed: {error}"
-        );
+        message::warning(&format!("only this node's volumes are listed: {error}"));
     }
     client.volumes().await
 }
@@ -330,7 +328,7 @@ async fn follow(client: &Client, name: &str, to: &str) -> Result<(), Failure> {
                 let line = progress(&moving);
                 if line != shown {
                     // A closed standard error is no reason to stop.
-                    let _ = writeln!(io::stderr(), "{name}: {line}");
+                    message::note(&format!("{name}: {line}"));
                     shown = line;
                 }
             }

@@ -9,6 +9,7 @@ use api::{Client, NodeApi as _};
 use super::{Package, Server, all, check_ready};
 use crate::args::machines::{Add, Health};
 use crate::failure::Failure;
+use crate::message;
 use crate::run::print::{say, warn};
 
 /// Time for new nodes to find each other by gossip.
@@ -148,7 +149,12 @@ async fn ports(manager: Option<&Client>, servers: &[Server]) -> Result<Ports, Fa
             gossip,
             data_path,
         } = BESIDE_SWARM;
-        warn(in_swarm.map(|_| format!("a swarm has the usual ports: netd takes {managers}/tcp, {gossip}/tcp+udp, {}/tcp and {data_path}/udp", gossip + 1)).as_slice());
+        if in_swarm.is_some() {
+            message::note(&format!(
+                "a swarm has the usual ports: netd takes {managers}/tcp, {gossip}/tcp+udp, {}/tcp and {data_path}/udp",
+                gossip + 1
+            ));
+        }
         return Ok(in_swarm.map_or(USUAL, |_| BESIDE_SWARM));
     };
     let gossip = manager

@@ -11,6 +11,7 @@ use super::{POLL_INTERVAL, Package, Server, all, check_ready, numbers, wait};
 use crate::args::machines::{Health, Upgrade};
 use crate::failure::Failure;
 use crate::judge::is_job;
+use crate::message;
 use crate::run::input::confirm;
 use crate::run::print::{say, warn};
 
@@ -95,8 +96,8 @@ pub(in crate::run) async fn upgrade(
                 "{name} is not upgraded: confirm, or use --yes"
             )));
         }
-        step.take(client, &key).await.map_err(|it| {
-            warn(&[it.explanation()]);
+        step.take(client, &key).await.map_err(|failure| {
+            message::error(&failure.explanation());
             let back = if left.is_empty() || is_downgrade { "" } else { ", or go back with the former packages" };
             Failure::Over(format!("the upgrade has stopped at {name}: on a manager that works, repeat the command{back}"))
         })?;

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal as _, Write};
 use api::StackReport;
 
 use crate::failure::Failure;
+use crate::message;
 use crate::noun::stack::{Outcome, done};
 use crate::output::{Format, plain, single};
 use crate::run::line::Line;
@@ -36,7 +37,7 @@ impl<'a> Console<'a> {
     pub(super) fn warn(&mut self, warning: String) {
         if !self.outcome.warnings.contains(&warning) {
             self.line.clear();
-            complain(&format!("warning: {warning}"));
+            message::warning(&warning);
             self.outcome.warnings.push(warning);
         }
     }
@@ -45,7 +46,7 @@ impl<'a> Console<'a> {
     pub(super) fn note(&mut self, text: &str) {
         if !self.is_quiet {
             self.line.clear();
-            let _ = writeln!(io::stderr(), "{}", plain(text));
+            message::note(text);
         }
     }
 
@@ -104,8 +105,4 @@ impl<'a> Console<'a> {
         let shown = single(&self.outcome, self.format, |_| Vec::new(), &mut self.out);
         result.and(shown.map_err(Failure::from))
     }
-}
-
-pub(super) fn complain(text: &str) {
-    let _ = writeln!(io::stderr(), "netctl: {}", plain(text));
 }
