@@ -37,6 +37,8 @@ use volume::VolumeVerb;
 use crate::noun::{dns, doctor, drops, endpoint, flow, port, trace, vip};
 use crate::output::{Format, Style, TemplateError, Width};
 
+const GLOBAL_HEADING: &str = "Global options";
+
 const ABOUT_FORMAT: &str = "\
 Formats:
   (none), table      a table
@@ -55,10 +57,10 @@ Exit status: 0 done, 1 refused or failed, 2 wrong usage.";
 pub(crate) struct Args {
     /// API socket of netd [env: NETD_HOST, NETCTL_SOCKET, NETD_SOCKET] [default: /run/netd/netd.sock]
     ///
-    /// It also takes the URLs of `netctl --host`.
+    /// Instead of a path, --socket also takes the URLs of `netctl --host`.
     ///
     /// Repeatable: commands use the first socket; `trace` also queries the others.
-    #[arg(long, global = true, value_name = "PATH")]
+    #[arg(long, global = true, value_name = "PATH", help_heading = GLOBAL_HEADING)]
     pub(crate) socket: Vec<PathBuf>,
     /// Use the netd of another machine: ssh://USER@HOST, https://HOST:PORT or http://HOST:PORT [env: NETD_HOST]
     ///
@@ -74,8 +76,8 @@ pub(crate) struct Args {
     /// Use the host of a Docker context [default where netd is not installed: Docker's current context]
     #[arg(short, long, value_name = "NAME")]
     pub(crate) context: Option<String>,
-    /// Read a manager's state without a quorum; it may be out of date
-    #[arg(long, global = true)]
+    /// Read a manager's state without a quorum; the state may be out of date
+    #[arg(long, global = true, help_heading = GLOBAL_HEADING)]
     pub(crate) stale: bool,
     #[command(subcommand)]
     pub(crate) noun: Noun,
@@ -276,10 +278,9 @@ pub(crate) enum Noun {
     },
 }
 
-/// Subcommands for objects that have names.
+/// Subcommands for objects that have names. [`help`] gives each noun its own help lines.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verbs<F: clap::Args> {
-    /// List objects
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
@@ -287,7 +288,6 @@ pub(crate) enum Verbs<F: clap::Args> {
         #[command(flatten)]
         list: ListArgs,
     },
-    /// Show detailed information
     Inspect {
         /// Name, ID or ID prefix
         #[arg(required = true, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
@@ -370,7 +370,7 @@ pub(crate) enum KeyVerb {
 /// Subcommands for published ports.
 #[derive(Debug, Subcommand)]
 pub(crate) enum PortVerb {
-    /// List published ports; on a manager also the rules of numbers that no service publishes
+    /// List published ports; on a manager also the rules of ports that no service publishes
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]
@@ -378,34 +378,34 @@ pub(crate) enum PortVerb {
         #[command(flatten)]
         list: ListArgs,
     },
-    /// Set the rule of a published number; it outlives deploys and services
+    /// Limit the clients of a published port, or their rate; the rule outlives deploys and services
     #[command(group = clap::ArgGroup::new("rule").required(true).multiple(true))]
     Restrict {
-        /// The published number: 8080, or 53/udp
+        /// Published port: 8080, or 53/udp
         #[arg(value_name = "PORT", value_parser = value::port_number)]
         port: (u16, api::Protocol),
-        /// The only clients that may connect, in place of the present ones: 192.0.2.0/24,2001:db8::/32, or any
+        /// The only clients that may connect, in place of the present list: 192.0.2.0/24,2001:db8::/32, or any
         #[arg(long, value_name = "PREFIX", value_delimiter = ',', group = "rule")]
         from: Vec<String>,
         /// The limit of each client's new connections: 100/s, 10/m, or none
         #[arg(long, value_name = "RATE", group = "rule")]
         rate: Option<String>,
     },
-    /// Remove the rule of a published number; the labels of its service stay
+    /// Remove the rule that `port restrict` has set; restrictions by the labels of a service stay
     Open {
-        /// The published number: 8080, or 53/udp
+        /// Published port: 8080, or 53/udp
         #[arg(value_name = "PORT", value_parser = value::port_number)]
         port: (u16, api::Protocol),
     },
     /// Let published ports obey the firewalls of the nodes, or bypass them
     ///
-    /// A bypass holds for the service or container that has the number now, and for later ones with the same name. For a standalone
+    /// A bypass holds for the service or container that publishes the port now, and for later ones with the same name. For a standalone
     /// container, run this on its node.
     Firewall {
-        /// obey: the firewall decides about new connections; bypass: it has no effect on them
+        /// obey: the firewall decides about new connections; bypass: the firewall has no effect on the ports
         #[arg(value_name = "MODE", value_parser = ["obey", "bypass"])]
         firewall: String,
-        /// The published numbers: 8080, or 53/udp
+        /// Published ports: 8080, or 53/udp
         #[arg(value_name = "PORT", required = true, value_parser = value::port_number)]
         ports: Vec<(u16, api::Protocol)>,
     },
@@ -414,7 +414,7 @@ pub(crate) enum PortVerb {
 /// Subcommands for flows.
 #[derive(Debug, Subcommand)]
 pub(crate) enum FlowVerb {
-    /// List flows
+    /// List the flows of this node
     #[command(visible_alias = "list")]
     Ls {
         #[command(flatten)]

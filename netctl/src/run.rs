@@ -3,13 +3,12 @@
 use std::io::Write;
 
 use api::DataKind;
-use clap::CommandFactory;
 use clap_complete::Shell;
 
 use crate::args::container::ContainerVerb;
 use crate::args::image::ImageVerb;
 use crate::args::volume::VolumeVerb;
-use crate::args::{Args, Noun};
+use crate::args::{Args, Noun, help};
 use crate::failure::Failure;
 use crate::output::OutputError;
 use crate::remote;
@@ -121,7 +120,7 @@ pub(crate) async fn run(args: Args, out: &mut impl Write) -> Result<(), Failure>
         Noun::Watch(options) => render::execute(client, &options, out).await,
         Noun::Completion { shell } => complete(shell, out),
         Noun::Manual { directory } => {
-            let written = clap_mangen::generate_to(Args::command(), directory);
+            let written = clap_mangen::generate_to(help::command(), directory);
             Ok(written.map_err(OutputError::Write)?)
         }
     }
@@ -140,7 +139,7 @@ async fn until_interrupted(
 /// Writes a shell's completion script.
 fn complete(shell: Shell, out: &mut impl Write) -> Result<(), Failure> {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Args::command(), "netctl", &mut script);
+    clap_complete::generate(shell, &mut help::command(), "netctl", &mut script);
     let written = out.write_all(&script).and_then(|()| out.flush());
     Ok(written.map_err(OutputError::Write)?)
 }

@@ -28,7 +28,7 @@ pub(crate) enum BackupVerb {
     /// List the backups in the repository
     #[command(visible_alias = "list")]
     Ls {
-        /// Only those with this name in `netctl backup status`, which is quicker
+        /// List only the backups of this volume or directory, as `netctl backup status` names it; quicker than a full list
         volume: Option<String>,
         #[command(flatten)]
         list: ListArgs,
@@ -44,7 +44,7 @@ pub(crate) enum BackupVerb {
     },
     /// Read all repositories, and verify them
     Check {
-        /// Verify only its structure, without reading the data
+        /// Verify only the structure of the repositories, without reading the data
         #[arg(long)]
         quick: bool,
     },
@@ -65,14 +65,14 @@ pub(crate) struct Enable {
     /// Secret with the password that opens all repositories; it stays on the managers
     #[arg(long, value_name = "SECRET")]
     password_secret: Option<String>,
-    /// Give the existing repositories that password in place of the present one
+    /// Change the password of the existing repositories to the password in --password-secret
     #[arg(long, requires = "password_secret", conflicts_with = "repository")]
     change_password: bool,
     /// Secret with the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…; for SFTP, with a private key and the
     /// server's lines of known_hosts
     #[arg(long, value_name = "SECRET")]
     credentials_secret: Option<String>,
-    /// Cron expression, or manual [default: 0 3 * * *]
+    /// Times of backups: a cron expression, or manual for `backup now` only [default: 0 3 * * *]
     #[arg(long, value_name = "CRON")]
     schedule: Option<String>,
     /// Time zone of the schedule, such as Europe/Berlin [default: UTC]
@@ -126,10 +126,10 @@ pub(crate) struct Restore {
     /// Names from `netctl backup status`: a volume, VOLUME@NODE or /PATH@NODE. Without @NODE, the only node that has it
     #[arg(required = true, value_name = "VOLUME")]
     volumes: Vec<String>,
-    /// Leave the other volumes and directories of their tasks as they are
+    /// Restore only the named volumes, not the other volumes and directories of the same tasks
     #[arg(long)]
     only: bool,
-    /// Use a backup of this volume or directory, as to refresh staging from production
+    /// Restore from a backup of this other volume or directory, for example to refresh staging from production
     #[arg(long, value_name = "NAME")]
     from: Option<String>,
     /// Use the newest backup up to this time: 2026-12-22T08:00:00+01:00, UTC without an offset, or 2h for two hours ago
@@ -141,7 +141,7 @@ pub(crate) struct Restore {
     /// Have the task load the output of netd.backup.command into an empty volume, in place of the files
     #[arg(long, conflicts_with = "snapshot")]
     dump: bool,
-    /// Restore into a new volume, and leave the present one alone
+    /// Restore into a new volume, and leave the present volume alone
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
     /// Node for a volume that has no owner [default: the leader]
@@ -188,13 +188,13 @@ pub(crate) struct RecoverNode {
     /// Name or ID of the lost node
     #[arg(value_name = "NODE")]
     pub(crate) name: String,
-    /// Node that gets all of it [default: a new node with that name, or else one that suits each task]
+    /// Node that gets all restored data [default: a new node with the lost node's name, or else a node that suits each task]
     #[arg(long, value_name = "NODE")]
     pub(crate) to: Option<String>,
     /// Use the newest backups up to this time, as in `netctl backup restore`
     #[arg(long, value_name = "TIME", value_parser = since)]
     pub(crate) at: Option<Timestamp>,
-    /// Do not ask
+    /// Restore without asking for confirmation
     #[arg(short, long)]
     pub(crate) yes: bool,
 }
@@ -208,7 +208,7 @@ pub(crate) struct FromRepository {
     /// File with the repository's password, or - for standard input [default: the variable RESTIC_PASSWORD]
     #[arg(long, value_name = "FILE", conflicts_with = "file")]
     pub(crate) password_file: Option<PathBuf>,
-    /// File with the keys of its server, as in --credentials-secret [default: the variables AWS_…]
+    /// File with the keys of the repository's server: AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…, or a private key and known_hosts lines for SFTP [default: the variables AWS_…]
     #[arg(long, value_name = "FILE", conflicts_with = "file")]
     pub(crate) credentials_file: Option<PathBuf>,
     /// ID of the lost cluster, if the repository has backups of several

@@ -26,7 +26,7 @@ pub(crate) enum ClusterVerb {
     Upgrade(super::machines::Upgrade),
     /// Leave the cluster and stop this node's tasks
     Leave {
-        /// Leave even if this node is a manager
+        /// Leave even if this node is a manager, or has volumes that services would wait for
         #[arg(short, long)]
         force: bool,
     },
@@ -66,7 +66,7 @@ pub(crate) enum ClusterVerb {
     },
     /// Show the key that unlocks managers after a restart
     UnlockKey {
-        /// Create a new unlock key and invalidate the old one
+        /// Create a new unlock key and invalidate the old key
         #[arg(long)]
         rotate: bool,
         /// Show only the key
@@ -95,7 +95,7 @@ pub(crate) enum ClusterVerb {
         /// Role of joining nodes: worker or manager
         #[arg(value_name = "ROLE")]
         role: Role,
-        /// Create a new join token and invalidate the old one
+        /// Create a new join token and invalidate the old token
         #[arg(long)]
         rotate: bool,
         /// Show only the token

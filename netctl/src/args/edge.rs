@@ -18,7 +18,7 @@ pub(crate) enum AddressVerb {
     Create {
         /// A free IPv4 or IPv6 address, usually of the nodes' subnet
         address: IpAddr,
-        /// Holders: one node, or all nodes for a routing daemon with BGP and ECMP
+        /// Nodes that hold the address: one node, or all nodes for a routing daemon with BGP and ECMP
         #[arg(long, default_value = "one", value_parser = ["one", "all"])]
         mode: String,
         /// Interface for the address [default: the one with its subnet; lo with --mode all]

@@ -48,7 +48,7 @@ pub(crate) enum NetworkVerb {
         /// Name, ID or ID prefix
         #[arg(value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         name: String,
-        /// New subnet, at least as large as the current one of its address family; only that of ingress may shrink
+        /// New subnet, at least as large as the current subnet of its address family; only the ingress network may shrink
         #[arg(long, value_name = "CIDR", value_parser = subnet)]
         subnet: Vec<SubnetSpec>,
         /// Encrypt packets between nodes; open connections are kept
@@ -57,7 +57,7 @@ pub(crate) enum NetworkVerb {
         /// Allow a client to reach all members: api:5432, or * for all. The first rule refuses all other clients
         #[arg(long, value_name = "RULE", value_delimiter = ',')]
         allow_from_add: Vec<String>,
-        /// Remove a rule for clients. After the last none is allowed; removing `none` then allows all
+        /// Remove a rule for clients. Removing the last rule leaves `none`, which refuses all clients; remove `none` to allow all
         #[arg(long, value_name = "RULE", value_delimiter = ',')]
         allow_from_rm: Vec<String>,
     },
@@ -122,7 +122,7 @@ pub(crate) struct NetworkArgs {
     /// Allow standalone containers and attachments on the network
     #[arg(long)]
     pub(crate) attachable: bool,
-    /// Allow only these clients, besides those that each service allows: proxy, edge_*:80, or none
+    /// Allow only these clients, besides the clients that each service allows: proxy, edge_*:80, or none
     #[arg(
         long,
         value_name = "RULE",
@@ -204,7 +204,7 @@ pub(crate) enum NodeVerb {
     Rm {
         #[command(flatten)]
         of: Names,
-        /// Remove nodes even if they may return
+        /// Remove nodes even if they are not down, or have the data of volumes
         #[arg(short, long)]
         force: bool,
     },
@@ -288,7 +288,7 @@ pub(crate) enum ServiceVerb {
         /// Service and its desired number of tasks
         #[arg(required = true, value_name = "NAME=REPLICAS", value_parser = pair::<u64>)]
         scales: Vec<Pair<u64>>,
-        /// Let a rollback undo the last update, instead of this change
+        /// Let a later rollback undo the last update, instead of this scaling
         #[arg(long)]
         keep_previous: bool,
         #[command(flatten)]
@@ -320,7 +320,7 @@ pub(crate) enum ServiceVerb {
         /// Names, IDs or ID prefixes [default: all services]
         #[arg(value_name = "SERVICE", value_parser = NonEmptyStringValueParser::new())]
         services: Vec<String>,
-        /// Only show the moves
+        /// Show which tasks would move, and move none
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
@@ -374,12 +374,11 @@ pub(crate) struct Logs {
     pub(crate) format: Option<String>,
 }
 
-/// Subcommands for secrets and configs.
+/// Subcommands for secrets and configs. [`super::help`] has their help lines.
 #[derive(Debug, Subcommand)]
 pub(crate) enum DataVerb {
     #[command(flatten)]
     Known(Verbs<NoFilter>),
-    /// Create an immutable secret or config from a file
     Create {
         /// Name of the secret or config
         name: String,
@@ -392,6 +391,5 @@ pub(crate) enum DataVerb {
         #[arg(long)]
         template: bool,
     },
-    /// Remove secrets or configs that no service uses
     Rm(Names),
 }

@@ -18,7 +18,7 @@ pub(crate) struct Migrate {
         default_value = "/var/run/docker.sock"
     )]
     docker_socket: String,
-    /// Accept the obstacle whose message offers this code or name; may be repeated; at a terminal, `move` and `back` ask
+    /// Accept an obstacle, by the code or name that `migrate plan` shows for it; may be repeated; at a terminal, `move` and `back` ask
     #[arg(long, global = true, value_name = "NAME,...", value_delimiter = ',')]
     ignore: Vec<migrate::Ignore>,
     /// Services of a group in the order of their stops, clients before their servers; others stop first; may be repeated
@@ -49,7 +49,7 @@ pub(crate) enum MigrateVerb {
     Status(FormatArg),
     /// Save the swarm's state, end the swarm, and give netd Docker's socket; there is no way back
     Finish {
-        /// Do not ask
+        /// End the swarm without asking for confirmation
         #[arg(short, long)]
         yes: bool,
     },
@@ -60,7 +60,7 @@ pub(crate) enum MigrateVerb {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Stacks {
-    /// Stacks, and services without one
+    /// Names of stacks, or of services that are in no stack
     #[arg(value_name = "STACK")]
     pub(crate) names: Vec<String>,
     /// All stacks and services

@@ -15,13 +15,13 @@ pub(crate) struct Events {
     /// Show events until a time
     #[arg(long, value_name = "TIME", value_parser = since, conflicts_with = "watch")]
     until: Option<Timestamp>,
-    /// Only events of a service and its tasks, also of a removed one
+    /// Only events of a service and its tasks, even if the service is removed
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     service: Option<String>,
     /// Only events of a stack
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     stack: Option<String>,
-    /// Only events of a node and its tasks, with those that only this node has
+    /// Only events of a node and its tasks, including the events that only the node itself has stored
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     node: Option<String>,
     /// Only events of a type; `request` shows who changed what

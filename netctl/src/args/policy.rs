@@ -36,13 +36,13 @@ pub(crate) enum PolicyVerb {
 /// The policy of a new service.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct PolicyArgs {
-    /// Allow only these clients on its networks: api, api:5432, monitoring_*:9100-9200, *:53/udp, container:NAME, or none
+    /// Allow only these clients on the service's networks: api, api:5432, monitoring_*:9100-9200, *:53/udp, container:NAME, or none
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     allow_from: Vec<String>,
-    /// Allow only these destinations outside: 192.0.2.0/24, 192.0.2.7:443, [2001:db8::/32]:443, or none
+    /// Allow only these destinations outside the cluster: 192.0.2.0/24, 192.0.2.7:443, [2001:db8::/32]:443, or none
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     allow_to: Vec<String>,
-    /// Refuse traffic without a rule, or only count it for `netctl policy suggest` [default: enforce]
+    /// Refuse traffic without a rule, or only count such traffic for `netctl policy suggest` [default: enforce]
     #[arg(long, value_name = "MODE", value_parser = ["enforce", "audit"])]
     policy: Option<String>,
 }
@@ -50,19 +50,19 @@ pub(super) struct PolicyArgs {
 /// Changes of a service's policy.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct PolicyChanges {
-    /// Allow a client: api:5432. The first rule refuses all others, but for those in its networks' lists
+    /// Allow a client: api:5432. The first rule refuses all other clients, except the clients that the service's networks allow
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     allow_from_add: Vec<String>,
-    /// Remove a rule for clients. After the last none is allowed; `--label-rm netd.allow.from` leaves only the lists of its networks
+    /// Remove a rule for clients. Removing the last rule refuses all clients; `--label-rm netd.allow.from` leaves only the rules of the service's networks
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     allow_from_rm: Vec<String>,
-    /// Allow a destination outside: 192.0.2.7:443 or api.example.com:443. The first rule refuses all other destinations
+    /// Allow a destination outside the cluster: 192.0.2.7:443 or api.example.com:443. The first rule refuses all other destinations
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     allow_to_add: Vec<String>,
-    /// Remove a rule for the outside. After the last none is allowed; `--label-rm netd.allow.to` allows all
+    /// Remove a rule for destinations outside the cluster. Removing the last rule refuses all such destinations; `--label-rm netd.allow.to` allows all
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     allow_to_rm: Vec<String>,
-    /// Refuse traffic without a rule, or only count it for `netctl policy suggest`
+    /// Refuse traffic without a rule, or only count such traffic for `netctl policy suggest`
     #[arg(long, value_name = "MODE", value_parser = ["enforce", "audit"])]
     policy: Option<String>,
 }

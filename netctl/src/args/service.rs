@@ -81,7 +81,7 @@ pub(crate) struct Create {
     lists: ContainerLists,
     #[command(flatten)]
     settings: Settings,
-    /// Let the service leave a tied directory or a volume that is in the way, without its files
+    /// Accept that tasks start without the files that the service has in a host directory or volume on another node or path
     #[arg(long)]
     force_data: bool,
     /// Send the registry credentials from `docker login` to the nodes that pull the image
@@ -179,7 +179,7 @@ pub(crate) struct Update {
     /// Replace all tasks even if nothing has changed
     #[arg(long)]
     pub(crate) force: bool,
-    /// Add a published port, or change the stated options of one; from=any and rate=none remove those
+    /// Add a published port, or change the stated options of a published port; from=any and rate=none remove the port's limits
     #[arg(long, value_name = "PORT", value_parser = StatedPorts::read)]
     publish_add: Vec<StatedPorts>,
     /// Remove published ports: 80 for all with that target port, or one as 8080:80, 53/udp or target=80,mode=host
@@ -242,7 +242,7 @@ pub(crate) struct Update {
     /// Remove the reservation of a generic resource
     #[arg(long, value_name = "KIND")]
     generic_resource_rm: Vec<String>,
-    /// Task command and arguments as one text; empty for those of the image
+    /// Task command and arguments as one text; empty for the image's command
     #[arg(
         long,
         value_name = "COMMAND",
@@ -260,7 +260,7 @@ pub(crate) struct Update {
     container: ContainerArgs,
     #[command(flatten)]
     settings: Settings,
-    /// Let the service leave a tied directory or a volume that is in the way, without its files
+    /// Accept that tasks start without the files that the service has in a host directory or volume on another node or path
     #[arg(long)]
     force_data: bool,
     /// Send the registry credentials from `docker login` to the nodes that pull the image

@@ -21,7 +21,7 @@ pub(crate) enum StackVerb {
     Deploy {
         #[command(flatten)]
         wanted: Wanted,
-        /// Build all images that have `build`, also those that the node has
+        /// Build all images that have `build`, even if the node has them already
         #[arg(long, conflicts_with = "no_build")]
         build: bool,
         /// Build no image
@@ -107,7 +107,7 @@ pub(crate) enum StackVerb {
         /// Output format
         #[arg(long, value_name = "FORMAT", default_value = "yaml", value_parser = ["yaml", "json"])]
         format: String,
-        /// Only check the files
+        /// Check the Compose files without printing them
         #[arg(short, long)]
         quiet: bool,
     },
@@ -187,7 +187,7 @@ pub(crate) struct Wanted {
     /// Place of writable relative binds such as ./data [default: `node` if the cluster has only one]
     #[arg(long, value_name = "PLACE")]
     pub(crate) data_dirs: Option<DataDirs>,
-    /// Let a tied directory get another path, place or node, without its files
+    /// Accept that a service's host directory gets another path, --data-dirs place or node, and starts without its files
     #[arg(long)]
     pub(crate) force_data: bool,
 }
@@ -195,7 +195,7 @@ pub(crate) struct Wanted {
 /// The place of data in relative binds.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum DataDirs {
-    /// That directory on this node; its services stay here
+    /// The directory on this node; services that use the directory stay on this node
     Node,
     /// A volume that follows its task
     Volume,
@@ -211,7 +211,7 @@ pub(crate) struct Waiting {
     /// Maximum time to wait for services; 0 for no limit
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = millis)]
     pub(crate) timeout: u64,
-    /// Take over from another deploy of the stack; change settings that come from a swarm; roll back to other data, and even if only a part can run
+    /// Interrupt another deploy of the stack; change settings that Docker's client has deployed; roll back even if services get other data, or only some can run
     #[arg(long)]
     pub(crate) force: bool,
     /// Show only warnings and errors

@@ -3,7 +3,7 @@ use clap::CommandFactory;
 
 #[test]
 fn the_command_line_is_consistent() {
-    Args::command().debug_assert();
+    help::command().debug_assert();
 }
 
 #[test]

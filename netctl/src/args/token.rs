@@ -24,7 +24,7 @@ pub(crate) enum TokenVerb {
         /// Token name, unique in the cluster
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         name: String,
-        /// Role of its clients: metrics, discover, read, operate or admin
+        /// Role of clients that use the token: metrics, discover, read, operate or admin
         #[arg(long)]
         role: AccessRole,
         /// Time until the token expires, such as 30d or 12h [default: never]

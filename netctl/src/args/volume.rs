@@ -24,7 +24,7 @@ pub(crate) enum VolumeVerb {
         /// Volume names
         #[arg(required = true, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         names: Vec<String>,
-        /// Remove them from this node of the cluster; on managers only [default: the local node]
+        /// Remove the volumes from this node of the cluster; on managers only [default: the local node]
         #[arg(long)]
         node: Option<String>,
     },
@@ -36,7 +36,7 @@ pub(crate) enum VolumeVerb {
     Move {
         /// Volume name
         name: String,
-        /// Name or ID of the new owner
+        /// Name or ID of the node that gets the volume
         node: String,
         /// Return at once; `netctl volume ls` shows the progress
         #[arg(short, long)]
@@ -50,9 +50,9 @@ pub(crate) enum VolumeVerb {
     Recover {
         /// Volume name, or another name from `netctl backup status`
         name: String,
-        /// Node whose copy becomes the valid one, or that gets the backup; none for a volume on a device, such as NFS
+        /// Node whose copy becomes the valid copy, or that gets the backup; none for a volume on a device, such as NFS
         node: Option<String>,
-        /// Start with an empty volume if that node has no copy
+        /// Start with an empty volume if NODE has no copy
         #[arg(long, requires = "node")]
         empty: bool,
         /// Use the newest backup up to this time, as in `netctl backup restore`

@@ -68,6 +68,7 @@ impl Row for Task {
         "ID",
         "NAME",
         "NODE",
+        "IMAGE",
         "DESIRED STATE",
         "CURRENT STATE",
         "ERROR",
@@ -79,6 +80,7 @@ impl Row for Task {
             cell::id(&self.id, width),
             self.name.clone(),
             cell::text(&self.node),
+            image(self),
             self.desired_state.clone(),
             format!("{} {age} ago", self.state),
             cell::shorten(cell::text(&self.error), width),
@@ -88,6 +90,11 @@ impl Row for Task {
     fn reference(&self) -> String {
         self.id.clone()
     }
+}
+
+/// The image without its digest. It is never shortened, since the tag at its end tells releases apart.
+fn image(task: &Task) -> String {
+    cell::text(task.image.split('@').next().unwrap_or_default())
 }
 
 /// A task as `inspect` shows it.
@@ -167,4 +174,28 @@ pub(crate) fn describe(detail: &Detail) -> Vec<String> {
         |it: &TaskNetwork| format!("Network {}:\t{}", it.network, cell::list(&it.addresses));
     lines.extend(task.networks.iter().map(place));
     align(&lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_shows_the_image_without_its_digest() {
+        let column = Task::HEADERS.iter().position(|header| *header == "IMAGE");
+        for (image, shown) in [
+            (
+                "example.com:5000/app:1.2@sha256:0123",
+                "example.com:5000/app:1.2",
+            ),
+            ("nginx:latest", "nginx:latest"),
+            ("", "-"),
+        ] {
+            let task = Task {
+                image: image.to_owned(),
+                ..Task::example()
+            };
+            assert_eq!(task.cells(Width::Short)[column.unwrap()], shown);
+        }
+    }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Ends {
     /// Destination: a service, an endpoint, a node or an address, and a port, as in web:80
     #[arg(value_name = "DST:PORT")]
     destination: String,
-    /// The protocol
+    /// Protocol of the packet
     #[arg(long, value_name = "NAME", default_value = "tcp", ignore_case = true, value_parser = ["tcp", "udp"])]
     protocol: String,
     /// The sender's port; hashing algorithms choose by it

@@ -9,6 +9,7 @@ use super::each::each;
 use super::{print, until_interrupted};
 use crate::args::{DropVerb, FlowVerb, ListArgs, PortVerb, Verbs};
 use crate::failure::Failure;
+use crate::message;
 use crate::noun::{flow, vip};
 use crate::output::{Listing, Style, TemplateError, Width};
 use crate::watch;
@@ -22,13 +23,25 @@ pub(super) async fn vips(
         Verbs::Ls { filter, list } => {
             let mut rows = client.vips().await?;
             rows.retain(|it| filter.takes(it));
-            print::rows(&rows, &list, out)
+            print::rows(&rows, &list, out)?;
+            if let Some(note) = counters_note(&list) {
+                message::note(note);
+            }
+            Ok(())
         }
         Verbs::Inspect { names, format } => {
             let found = each(&names, |name| client.vip(name)).await?;
             found.show(&format, vip::describe, out)
         }
     }
+}
+
+/// The note below the table of VIPs, whose counters could be taken for the cluster's. Scripts get no note.
+fn counters_note(list: &ListArgs) -> Option<&'static str> {
+    let is_table = list.format.format.is_none() && !list.quiet;
+    is_table.then_some(
+        "ACTIVE counts the connections of this node only: each node has its own counters",
+    )
 }
 
 pub(super) async fn ports(
@@ -161,6 +174,21 @@ mod tests {
 
     use super::*;
     use crate::args::{Args, Noun};
+
+    #[test]
+    fn only_the_table_of_vips_says_that_its_counters_are_local() {
+        let note = |line: &str| {
+            let noun = Args::try_parse_from(line.split(' ')).unwrap().noun;
+            let Noun::Vip(Verbs::Ls { list, .. }) = noun else {
+                panic!("{line}: {noun:?}");
+            };
+            counters_note(&list)
+        };
+        assert!(note("netctl vip ls").unwrap().contains("this node only"));
+        assert!(note("netctl vip ls --no-trunc").is_some());
+        assert_eq!(note("netctl vip ls --quiet"), None);
+        assert_eq!(note("netctl vip ls --format json"), None);
+    }
 
     #[test]
     fn drops_are_cut_on_terminals_only() {

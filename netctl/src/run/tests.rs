@@ -32,7 +32,10 @@ async fn every_noun_has_its_list() {
         ("convergence", "OWNER   VERSION   HELD BY"),
         ("node ls", "ID             HOSTNAME   STATUS"),
         ("service ls", "ID             NAME   MODE         REPLICAS"),
-        ("task ls", "ID             NAME    NODE   DESIRED STATE"),
+        (
+            "task ls",
+            "ID             NAME    NODE   IMAGE          DESIRED STATE",
+        ),
         ("secret ls", "ID             NAME        CREATED"),
         ("config ls", "ID             NAME        CREATED"),
         ("status", "Node:"),
