@@ -13,7 +13,9 @@ echo '{"pebble": {"listenAddress": ":14000", "managementListenAddress": ":15000"
     "privateKey": "pebble.key", "httpPort": 80, "tlsPort": 443}}' >pebble.json
 # They end with the lab's namespaces.
 outside "$TOOLS/usr/bin/pebble-challtestsrv" -defaultIPv4 "$NODE" -defaultIPv6 '' -http01 '' -https01 '' -tlsalpn01 '' &>dns.log &
-outside env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 "$TOOLS/usr/bin/pebble" -config pebble.json -dnsserver 127.0.0.1:8053 &>pebble.log &
+# With several threads, pebble before 2.10.2 can deadlock when a client polls an order while it is signed. Traefik would not ask again.
+outside env GOMAXPROCS=1 PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 "$TOOLS/usr/bin/pebble" -config pebble.json \
+    -dnsserver 127.0.0.1:8053 &>pebble.log &
 eventually outside curl -fsS --noproxy '*' --cacert pebble.pem "https://$ca:15000/roots/0" -o root.pem
 
 cat >test.yaml <<END
@@ -21,6 +23,8 @@ services:
   proxy:
     environment:
       TRAEFIK_CERTIFICATESRESOLVERS_ACME_ACME_CASERVER: https://$ca:14000/dir
+      # The search for an RSA key of 4,096 bits can take long on a busy machine.
+      TRAEFIK_CERTIFICATESRESOLVERS_ACME_ACME_KEYTYPE: EC256
       TRAEFIK_GLOBAL_CHECKNEWVERSION: "false"
       LEGO_CA_CERTIFICATES: /pebble.pem
     volumes: ["$PWD/pebble.pem:/pebble.pem:ro"]
@@ -38,7 +42,11 @@ export DOMAIN=example.test COMPOSE_FILE=$HERE/../../../examples/https/compose.ya
 awk '/^```$/ { file = "" } file { print >file } /^```sh$/ { file = "block" ++count }' "$HERE/../../../docs/start/tutorial.md"
 prints 'block1 block2 block3 block4 block5 block6' echo block*
 netctl() { "$PROGRAMS/netctl" "$@"; }
-curl() { outside curl -sS --noproxy '*' --cacert root.pem --connect-to "::$NODE:" "$@"; }
+# A later `--retry` replaces that of the tutorial, which suits an idle machine.
+curl() {
+    outside curl -sS --noproxy '*' --cacert root.pem --connect-to "::$NODE:" "$@" --retry "$((PATIENCE / 2))" 2>curl.log && return
+    fail "curl $*: $(tail -n 6 curl.log; tail -n 15 pebble.log; netctl stack logs sites proxy 2>&1 | tail -n 10)"
+}
 certificate() {
     outside openssl s_client -connect "$NODE:443" -servername blog.example.test </dev/null 2>/dev/null | openssl x509 -noout -serial
 }
