@@ -6,6 +6,7 @@ mod cluster;
 mod container;
 mod data;
 mod host_access;
+pub mod labels;
 mod log;
 mod name;
 mod network;

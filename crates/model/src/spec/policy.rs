@@ -7,6 +7,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use super::labels::correction;
 use super::{Labels, NetworkSpec, STACK_LABEL, ServiceSpec};
 use crate::policy::{BadRule, Clients, Destination, Peer, Rule, TaskPolicy};
 
@@ -62,7 +63,7 @@ pub enum BadPolicy {
     #[error("{ICC} is `true` or `false`, not `{0}`")]
     Icc(String),
     /// A label looks like one of the policy, and would leave the service open.
-    #[error("unknown label {0}: a network policy has {FROM}, {TO} and {MODE}")]
+    #[error("unknown label {}: the label would restrict nothing; {}", .0, correction(.0))]
     Unknown(String),
     /// The object can have no such policy.
     #[error("{label} cannot be applied to {object}")]
