@@ -60,6 +60,22 @@ containers_have_groups_of_version_2() {
     soon journal_has talker hello
 }
 
+published_ports_obey_the_firewall() {
+    add_client
+    web_files | netctl image import - web:1
+    netctl service create --name site --publish 8080:80 --stop-signal KILL --image web:1 /busybox httpd -f
+    soon answers 8080
+    nft 'table inet own { chain input { type filter hook input priority 0; tcp dport 8080 drop; }; }'
+    soon not answers 8080
+    netctl status | grep '8080/tcp: refused'
+    nft insert rule inet own input ip saddr 192.0.2.2 accept
+    answers 8080
+    nft delete table inet own
+    netctl service rm site
+    ip link delete uplink
+    ip netns delete client
+}
+
 apparmor_confines_containers() {
     local profile='cat /proc/self/attr/current' mount='mount -t tmpfs x /dev/shm'
     same "$(netctl run --rm box:1 $profile)" 'netd-default (enforce)'
@@ -191,10 +207,10 @@ is_out_of_memory() {
 }
 
 if [ $# = 0 ]; then
-    echo 'running 14 tests'
+    echo 'running 15 tests'
     for name in installation_starts_netd docker_works_for_root_and_its_group cluster_is_created memory_of_tasks_is_limited \
-        tasks_and_limits_outlive_a_restart containers_have_groups_of_version_2 apparmor_confines_containers \
-        stack_keeps_the_socket_through_restarts image_is_built \
+        tasks_and_limits_outlive_a_restart containers_have_groups_of_version_2 published_ports_obey_the_firewall \
+        apparmor_confines_containers stack_keeps_the_socket_through_restarts image_is_built \
         upgrade_keeps_settings_and_tasks removal_ends_tasks_and_keeps_settings purge_removes_all_but_volumes \
         volumes_are_found_under_a_new_host_name; do
         check $name
