@@ -41,7 +41,9 @@ pub(crate) enum Failure {
     #[error("{0}")]
     Over(String),
     /// A trace begins on a node whose netd cannot be asked.
-    #[error("the packet begins on node {0}: add its socket with another --socket")]
+    #[error(
+        "the packet begins on node {0}, whose netd was not asked: add its socket with another --socket"
+    )]
     Elsewhere(String),
     /// A filter names drop reasons that netd does not have.
     #[error("no such drop reason: {}; `netctl drop ls --all` lists them", .0.join(", "))]
@@ -82,7 +84,7 @@ pub(crate) enum Failure {
     #[error("{0}")]
     NotStarted(String),
     /// The program could not start.
-    #[error("start")]
+    #[error("set up netctl's process")]
     Start(#[source] io::Error),
 }
 
@@ -143,8 +145,12 @@ fn hint(error: &ClientError) -> &'static str {
         ClientError::PermissionDenied { .. } => {
             "\nThe socket belongs to root: run netctl as root, or as a member of its group."
         }
-        ClientError::TimedOut { .. } => "\nnetd listens but is busy or stuck: see its log.",
-        ClientError::Malformed { .. } => "\nAre netctl and netd of the same version?",
+        ClientError::TimedOut { .. } => {
+            "\nnetd listens but is busy or stuck: see `journalctl -u netd`"
+        }
+        ClientError::Malformed { .. } => {
+            "\nnetctl and netd may not be of the same version: compare `netctl --version` with `netd --version`"
+        }
         ClientError::Refused { .. } => "",
     }
 }

@@ -102,7 +102,7 @@ impl Judge {
                     api::cluster::Mode::ReplicatedJob { total: 0, .. }
                 ) =>
                 {
-                    "suspended: it has 0 replicas".to_owned()
+                    "suspended: the job has 0 replicas".to_owned()
                 }
                 Some(time) => format!("scheduled for {time}"),
                 None => "runs on request".to_owned(),

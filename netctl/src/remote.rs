@@ -64,7 +64,7 @@ pub(crate) fn client(socket: PathBuf) -> Result<Client, Failure> {
             token(),
         ),
         _ => Err(Failure::Over(format!(
-            "netctl has no {scheme}://: use ssh://USER@HOST, https://HOST:PORT, http://HOST:PORT, or --context"
+            "netctl does not support {scheme}://: use ssh://USER@HOST, https://HOST:PORT, http://HOST:PORT, or --context"
         ))),
     }
 }

@@ -18,7 +18,7 @@ host=(--host ssh://root@n1)
 stop n1
 stop n2
 echo 'setarch --uname-2.6' >n2.personality
-refuses 'n2: it runs Linux 2.6' add --package v1/* ssh://root@n{1,2}
+refuses 'n2: the machine runs Linux 2.6' add --package v1/* ssh://root@n{1,2}
 rm n2.personality
 refuses 'needs a package for' add ssh://root@n1
 head -c -20 v1/* >"$(basename v1/*)"
@@ -39,7 +39,7 @@ echo 'DisableForwarding yes' >>sshd_config
 prints 'n1 n2 n3' sorted "$PROGRAMS/netctl" "${host[@]}" node ls --format '{{.Name}}'
 sed -i '$d' sshd_config
 
-refuses 'it is not node n2' "$PROGRAMS/netctl" "${host[@]}" cluster upgrade --ssh ssh://root@n1 v2/*
+refuses 'is not node n2' "$PROGRAMS/netctl" "${host[@]}" cluster upgrade --ssh ssh://root@n1 v2/*
 netctl service create --on-host --detach --name short --constraint node.hostname==none true >/dev/null
 eventually refuses 'service short lacks tasks' upgrade --timeout 1s v2/*
 installs ''

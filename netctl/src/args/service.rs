@@ -308,7 +308,7 @@ impl Update {
                     spec.labels.contains_key(label) || spec.task.labels.contains_key(label);
                 warnings.0.extend(
                     (is_labelled && ports.has(option))
-                        .then(|| format!("{option} does not lift the label {label}")),
+                        .then(|| format!("{option} does not lift the label {label}: remove the label with --label-rm or --container-label-rm")),
                 );
             }
             ports.add_to(&mut spec.ports, &self.allocated);

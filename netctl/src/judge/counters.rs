@@ -93,7 +93,7 @@ impl Counters {
             .or_else(|| self.ended_for_good(service, newest, now));
         let mut text = format!("{name}: {done} of {wanted} tasks");
         if is_replacing {
-            text.push_str(", older ones are being replaced");
+            text.push_str(", older tasks are being replaced");
         }
         text.extend(error.filter(|_| !is_ready).map(|it| format!("; {it}")));
         Status {
@@ -173,7 +173,12 @@ impl Counters {
             return None;
         };
         let is_final = self.last_alive.age(now) > REPLACEMENT_TIME;
-        is_final.then(|| format!("{} has ended and is not started again", task.name))
+        is_final.then(|| {
+            format!(
+                "{} has ended and is not started again: see `netctl service logs {}`",
+                task.name, service.name
+            )
+        })
     }
 }
 

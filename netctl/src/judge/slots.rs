@@ -209,7 +209,7 @@ impl Slots {
                 .and_then(|it| it.message.split_once("; "));
             let losses = losses.map(|it| format!(" ({})", it.1)).unwrap_or_default();
             return Some(format!(
-                "the update of {name} has failed, and managers roll that service back{losses}"
+                "the update of {name} has failed, and managers roll the service back{losses}"
             ));
         }
         let policy = &service.spec.task.restart;
@@ -237,7 +237,7 @@ impl Slots {
                 && !self.ended.contains(&slot[0].id)
             {
                 return Some(format!(
-                    "{name} was stopped before it had completed, as by a drain"
+                    "{name} was stopped before it had completed, for example by a drain of its node"
                 ));
             }
             let has_quit = slot[0].state == "complete"
@@ -255,7 +255,9 @@ impl Slots {
                 return Some(if slot.len() == 1 || slot.iter().any(|it| has_failed(it)) {
                     format!("tasks of {name} keep failing")
                 } else {
-                    format!("tasks of {name} keep ending, which needs `restart: \"no\"`")
+                    format!(
+                        "tasks of {name} keep ending with status 0, and are restarted; a service that runs once needs `restart: \"no\"`"
+                    )
                 });
             }
         }

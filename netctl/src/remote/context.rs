@@ -70,7 +70,7 @@ pub(super) fn client(name: &str) -> Result<Client, Failure> {
     };
     if endpoint["SkipTLSVerify"] == true {
         return Err(Failure::Over(format!(
-            "context {name} has skip-tls-verify, and netctl checks all certificates: give it a `ca` instead"
+            "context {name} has skip-tls-verify, and netctl checks all certificates: give the context a `ca` instead"
         )));
     }
     let file =

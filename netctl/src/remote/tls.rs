@@ -95,7 +95,7 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
         .map_err(|it| unusable(file, it))?;
     Some(all)
         .filter(|it| !it.is_empty())
-        .ok_or_else(|| unusable(file, "it has no certificate in PEM"))
+        .ok_or_else(|| unusable(file, "the file has no certificate in PEM"))
 }
 
 fn unusable(file: &Path, cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Failure {
@@ -109,11 +109,11 @@ fn explain(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|it| it.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
             io::Error::other(
-                "its certificate is from an unknown CA: name that CA's file in NETD_CACERT",
+                "the server's certificate is from an unknown CA: name the CA's file in NETD_CACERT",
             )
         }
         Some(rustls::Error::InvalidMessage(_)) => {
-            io::Error::other("it does not speak TLS: see the setting api_tls")
+            io::Error::other("the server does not speak TLS: set api_tls on the node")
         }
         Some(_) | None => error,
     }

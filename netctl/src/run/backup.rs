@@ -144,7 +144,7 @@ async fn now(
             }
             failed => {
                 let reason = failed.map_or(
-                    "it was removed, or backups were disabled".to_owned(),
+                    "no backup was made: the volume was removed, or backups were disabled; see `netctl backup status`".to_owned(),
                     |it| format!("{}: {}", it.state, it.message),
                 );
                 message::error(&format!("{name}: {reason}"));
@@ -313,7 +313,7 @@ pub(super) async fn restore_cluster(
     );
     if credentials_file.is_none() && !variables.is_empty() {
         warn(&[
-            "the AWS_ variables become the cluster's keys for backups: see --credentials-file"
+            "the AWS_ variables of this shell become the cluster's keys for backups: to store other keys, use --credentials-file"
                 .to_owned(),
         ]);
     }
@@ -343,9 +343,9 @@ pub(super) async fn restore_cluster(
         String::new(),
     ];
     lines.extend(status.items.iter().filter(|it| !it.node.is_empty()).map(|it| match (&it.name, &it.node) {
-        (name, _) if it.state == "excluded" && it.last.is_some() => format!("{name} is left out of backups, and has an earlier one: see `netctl volume recover {name}`."),
+        (name, _) if it.state == "excluded" && it.last.is_some() => format!("{name} is left out of backups, and has an earlier backup: see `netctl volume recover {name}`."),
         (name, _) if it.state == "excluded" => format!("{name} is left out of backups: see `netctl volume recover {name} NODE --empty`."),
-        (name, node) => format!("{name} waits for a node named {node}, or goes to another a minute after the last join."),
+        (name, node) => format!("{name} waits for a node named {node}, or goes to another node a minute after the last node has joined."),
     }));
     lines.extend([
         "`netctl backup status` shows the progress.".to_owned(),
@@ -362,7 +362,10 @@ async fn follow(mut feed: Feed<BackupEvent>) -> Result<BackupOutcome, Failure> {
             Some(BackupEvent::Progress(text)) => line.show(&text),
             Some(BackupEvent::Done(outcome)) => break Ok(outcome),
             Some(BackupEvent::Failed(reason)) => break Err(reason),
-            None => break Err("netd has ended before the result: repeat the command".to_owned()),
+            None => break Err(
+                "the result is unknown, because netd has closed the connection: repeat the command"
+                    .to_owned(),
+            ),
         }
     };
     line.clear();

@@ -255,7 +255,7 @@ async fn warn_of_volumes(client: &Client) {
             .await
             .is_ok_and(|it| !it.volumes.is_empty())
         {
-            let text = "tasks with volumes wait until each old node has joined or is removed, since any of them may have a newer copy: see `netctl service ps`";
+            let text = "tasks with volumes wait until each old node has joined or is removed, since an old node may have a newer copy of a volume: see `netctl node ls`";
             return print::warn(&[text.to_owned()]);
         }
     }

@@ -286,7 +286,7 @@ pub(super) async fn start_new(
                 let _ = client.signal_container(&id, signal).await;
                 endings += usize::from([INTERRUPT, TERMINATE].contains(&signal));
                 if endings == MAX_ENDINGS {
-                    let text = format!("left container {id} as it is: still running after {MAX_ENDINGS} signals");
+                    let text = format!("container {id} is still running after {MAX_ENDINGS} signals: end the container with `netctl container kill {id}`");
                     return Err(Failure::Over(text));
                 }
             }

@@ -155,7 +155,7 @@ async fn look(
                     .is_some_and(|it| !it.services.is_empty())
             });
             rest.stuck.extend(
-                used.map(|it| format!("volume {} is on {}, which is down", it.name, node.name)),
+                used.map(|it| format!("volume {} is on {}, which is down: if the node is lost, see `netctl volume recover --help`", it.name, node.name)),
             );
             let runs = work.tasks.iter().filter(|it| {
                 !it.service.is_empty() && it.desired_state == "running" && !has_ended(it)
@@ -213,7 +213,7 @@ impl Rest {
             ));
         } else if is_here {
             self.idle.push(format!(
-                "address {} stays on {node}, and is down without it",
+                "address {} stays on {node}, and is down without the node: no other node can take the address, see `netctl address ls`",
                 it.address
             ));
         }

@@ -217,6 +217,6 @@ async fn follow(mut events: Feed<PullEvent>, name: &str) -> Result<Image, Failur
         }
     }
     Err(Failure::Over(
-        "netd stopped before the image was complete".to_owned(),
+        "netd stopped before the image was complete: repeat the command".to_owned(),
     ))
 }

@@ -82,13 +82,17 @@ impl Server {
                 self.fact("sudo")
             )
         } else if numbers(kernel) < numbers(OLDEST_KERNEL) {
-            format!("it runs Linux {kernel}, and netd needs {OLDEST_KERNEL} or later")
+            format!(
+                "the machine runs Linux {kernel}, and netd needs {OLDEST_KERNEL} or later: upgrade the kernel"
+            )
         } else if init != "systemd" || architecture.is_empty() {
             "the package needs dpkg and systemd: install netd from the archive there".to_owned()
         } else if let Some(package) = packages.iter().find(|it| it.architecture == architecture) {
             return Ok(package);
         } else {
-            format!("it needs a package for {architecture}: see --help")
+            format!(
+                "the machine needs a package for {architecture}: name a file netd_VERSION_{architecture}.deb in the command, see --help"
+            )
         };
         Err(self.fault(reason))
     }
@@ -154,7 +158,8 @@ async fn wait<T>(
             Err(reason) if start.elapsed() < limit => line.show(&format!("waiting: {reason}")),
             result => {
                 line.clear();
-                return result.map_err(|it| Failure::Over(format!("after {limit:?}: {it}")));
+                return result
+                    .map_err(|it| Failure::Over(format!("still not ready after {limit:?}: {it}")));
             }
         }
         sleep(POLL_INTERVAL).await;

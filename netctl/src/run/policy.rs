@@ -20,7 +20,7 @@ pub(super) async fn execute(
             if let Some(stack) = stack {
                 rules.retain(|it| it.stack == stack);
                 if rules.is_empty() {
-                    return Err(Failure::Over(format!("no such stack: {stack}")));
+                    return Err(Failure::UnknownStack(stack));
                 }
             }
             print::rows(&rules, &list, out)

@@ -139,7 +139,7 @@ pub(super) async fn network(
         if begin.elapsed() > SILENCE {
             let name = network.name;
             let why = format!(
-                "{name} has its old subnets after {SILENCE:?}: see `netctl network inspect {name}`"
+                "network {name} has its old subnets after {SILENCE:?}: see `netctl network inspect {name}`"
             );
             return Err(Failure::Over(why));
         }

@@ -97,7 +97,9 @@ async fn follow(
         let failure = match timeout(STREAM_AGE, receive).await {
             Ok(Err(failure)) => failure,
             Err(_) if has_answered => continue,
-            Err(_) => Failure::Over(format!("no catalog within {STREAM_AGE:?}")),
+            Err(_) => Failure::Over(format!(
+                "netd has sent no catalog of services within {STREAM_AGE:?}"
+            )),
         };
         if catalogs.borrow().is_none() && is_permanent(&failure) {
             return Err(failure);
@@ -189,7 +191,7 @@ impl<'a> Renderer<'a> {
         }
         if self.is_command_due {
             message::warning(
-                "the command has not succeeded for the present output: run it by hand",
+                "the command of --exec has not succeeded for the present output: run the command by hand",
             );
         }
         Ok(())

@@ -201,7 +201,7 @@ fn check_files(project: &compose::Project, wanted: &Wanted) -> Result<(), Failur
         return Ok(());
     }
     Err(Failure::Over(
-        "the files have changed during the wait: repeat the deploy".to_owned(),
+        "the files have changed during the wait for another deploy: repeat the deploy".to_owned(),
     ))
 }
 
@@ -304,7 +304,7 @@ async fn roll_back(
     let name = console.outcome.name.clone();
     if has_waited && to.is_none() && !client.stack_history(&name, false).await?.is_unfinished {
         return Err(Failure::Over(format!(
-            "another deploy or rollback of {name} has finished meanwhile, which this would undo: see `netctl stack history {name}`"
+            "another deploy or rollback of {name} has finished meanwhile, which this rollback would undo: see `netctl stack history {name}`"
         )));
     }
     // A manager of 0.10.0 would ignore the number.
@@ -316,7 +316,7 @@ async fn roll_back(
             .is_empty()
     {
         return Err(Failure::Over(format!(
-            "this manager has no numbered releases of {name}"
+            "this manager has no numbered releases of {name}, so --to cannot select a release: see `netctl stack history {name}`"
         )));
     }
     let before = Snapshot::read(client, &name).await?;
@@ -377,7 +377,7 @@ async fn diff(
     for service in plan.services.iter().filter(|it| it.build.is_some()) {
         let name = &service.name;
         console.warn(format!(
-            "{name}: diff builds no image, and so does not see changes of its context"
+            "{name}: diff builds no image, and so does not see changes of the build context"
         ));
         if build::provide(
             client,

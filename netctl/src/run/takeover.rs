@@ -50,7 +50,10 @@ pub(super) async fn execute(
             migration.finish().await?
         }
         MigrateVerb::Finish { .. } => {
-            return Err(Failure::Over("not confirmed: use --yes".to_owned()));
+            return Err(Failure::Over(
+                "the swarm is not ended, because the question was not confirmed: use --yes"
+                    .to_owned(),
+            ));
         }
     }
     Ok(())
@@ -78,8 +81,10 @@ async fn attended(
             };
             for (finding, word) in offers {
                 message::warning(&finding.message);
-                if !ask(format!("Accept that (--ignore {word})?")).await {
-                    return Err(Failure::Over("not accepted".to_owned()));
+                if !ask(format!("Accept this obstacle (--ignore {word})?")).await {
+                    return Err(Failure::Over(
+                        "the obstacle was not accepted: see `netctl migrate plan`".to_owned(),
+                    ));
                 }
                 ignored.push(word);
             }
@@ -92,7 +97,9 @@ async fn attended(
     match timeout(INTERRUPT_TIMEOUT, Box::pin(migration.interrupt())).await {
         Ok(Ok(())) => {}
         Ok(Err(fault)) => message::warning(&format!("the ports may stay switched: {fault}")),
-        Err(_) => message::warning("the ports may stay switched: a cluster does not answer"),
+        Err(_) => {
+            message::warning("the ports may stay switched: the swarm or netd does not answer")
+        }
     }
     Err(Failure::Over(ADVICE.to_owned()))
 }

@@ -25,8 +25,11 @@ pub(super) async fn serve(
     // A worker refuses here, and not only in the page.
     api.overview().await?;
     let listener = listen(options.port).await;
-    let listener =
-        listener.map_err(|error| Failure::Over(format!("listen on 127.0.0.1: {error}")))?;
+    let listener = listener.map_err(|error| {
+        Failure::Over(format!(
+            "listen on 127.0.0.1: {error}; choose another port with --port"
+        ))
+    })?;
     let address = listener.local_addr().map_err(Failure::Start)?;
     let role = if options.read_only {
         AccessRole::Read
@@ -50,7 +53,7 @@ pub(super) async fn serve(
         if codes.changed().await.is_err() {
             return Ok(());
         }
-        hint = "A browser has opened it. For another browser:";
+        hint = "A browser has opened the link. For another browser:";
     }
 }
 

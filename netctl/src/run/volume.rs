@@ -135,7 +135,7 @@ async fn recover(
         .and_then(|it| it.last);
     warn(
         last.map(|it| {
-            format!("its backup of {it} is not used: see `netctl backup restore {name}`")
+            format!("the backup of {it} is not used for volume {name}: to use the backup, run `netctl backup restore {name}`")
         })
         .as_slice(),
     );
@@ -148,7 +148,7 @@ async fn recover(
         left.retain(|_, it| it.owner_id == before.owner_id);
         let text = |other| {
             format!(
-                "its services also have volume {other} on {}: see `netctl volume recover {other} {node}`",
+                "the services of volume {name} also have volume {other} on {}: see `netctl volume recover {other} {node}`",
                 before.owner
             )
         };
@@ -171,7 +171,7 @@ async fn without_tasks(client: &Client, volume: &str) -> Vec<String> {
         match tasks.iter().find(|it| it.node_id.is_empty()) {
             Some(task) => Some(format!("{name} waits: {}", task.error)),
             None => tasks.is_empty().then(|| {
-                format!("{name} has ended for good: see `netctl service update --force {name}`")
+                format!("{name} has ended for good: start the service with `netctl service update --force {name}`")
             }),
         }
     };
@@ -272,7 +272,7 @@ async fn is_routed(client: &Client, volume: &Place) -> Result<bool, ClientError>
                 .is_some_and(|node| *node != it.owner && *node != it.owner_id) =>
         {
             warn(&[format!(
-                "the data of volume {} is on {}: this is another copy",
+                "the data of volume {} is on {}: --node selects another copy, which tasks do not use",
                 volume.name, it.owner
             )]);
             return Ok(true);
@@ -300,7 +300,7 @@ async fn remove(
             .unwrap_or_default();
         if !services.is_empty() {
             warn(&[format!(
-                "volume {name} is removed, although these services name it: {services}"
+                "volume {name} is removed, although these services mount the volume: {services}"
             )]);
         }
         Ok(removed.name)
@@ -350,7 +350,7 @@ fn lock(file: &Path) -> Result<fs::File, Failure> {
     })?;
     match opened.try_lock() {
         Err(fs::TryLockError::WouldBlock) => Err(Failure::Over(format!(
-            "another export writes {}",
+            "another export writes {}: wait for its end, or name another file with --output",
             file.display()
         ))),
         // Some file systems have no locks.

@@ -96,7 +96,7 @@ impl StatedPorts {
         repeated
             .map(|it| {
                 format!(
-                    "the port to {} gets only its last list: repeat from= within one --publish-add",
+                    "the port with target {} gets only its last list of clients: repeat from= within one --publish-add",
                     it.target
                 )
             })

@@ -63,7 +63,7 @@ impl Login {
             },
             Some(_) => {
                 return Err(io::Error::other(format!(
-                    "{} is missing there, or the user is neither root nor in its group, and has no sudo without a password",
+                    "{} is missing there, or the user may not open the socket: start netd, or log in as root, as a member of the socket's group, or with sudo without a password",
                     machine.socket
                 )));
             }
@@ -109,7 +109,7 @@ impl Route {
             Some("ready") => Ok(stream),
             Some(reason) => Err(io::Error::other(format!("{}: {reason}", machine.socket))),
             None => Err(io::Error::other(
-                "the session has ended early: without forwarding, or by sudo, the machine needs perl",
+                "the SSH session has ended early: to reach the socket by sudo or without SSH forwarding, the machine needs perl",
             )),
         }
     }

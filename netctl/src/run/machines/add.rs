@@ -74,7 +74,7 @@ pub(in crate::run) async fn add(
         .map(|(it, package)| it.prepare(package, (id, ports), &args.health));
     all(
         preparing,
-        "no machine has joined: correct that, and repeat the command",
+        "no machine has joined: correct the errors above, and repeat the command",
     )
     .await?;
 
@@ -164,7 +164,7 @@ async fn ports(manager: Option<&Client>, servers: &[Server]) -> Result<Ports, Fa
         .map_or(USUAL.gossip, |it| it.address.port());
     match in_swarm {
         Some(server) if gossip == USUAL.gossip => Err(server.fault(
-            "its swarm has the ports of this cluster: create the cluster with this machine",
+            "a Docker swarm on the machine uses the ports of this cluster: name the machine in the `netctl node add` that creates the cluster, so that netd takes other ports",
         )),
         None if gossip != BESIDE_SWARM.gossip => Ok(Ports { gossip, ..USUAL }),
         Some(_) | None => Ok(Ports {
@@ -190,7 +190,7 @@ impl Server {
             let version = self.client.status().await?.version;
             if packages.iter().any(|it| it.release() != version) {
                 warn(&[format!(
-                    "{} keeps its netd {version}: see `netctl cluster upgrade`",
+                    "{} keeps its netd {version}, because `node add` upgrades no node: see `netctl cluster upgrade`",
                     self.machine
                 )]);
             }
@@ -199,7 +199,7 @@ impl Server {
             Err(self
                 .fault("netd is installed, and does not run: see `systemctl status netd` there"))
         } else if !self.fact("state").is_empty() {
-            Err(self.fault(format!("{} has the state of an earlier node: install netd there by hand, or move that away", self.fact("state"))))
+            Err(self.fault(format!("{} has the state of an earlier node: move the directory away, or install netd on the machine by hand", self.fact("state"))))
         } else {
             self.select(packages).map(Some)
         }
@@ -207,10 +207,10 @@ impl Server {
 
     fn check_cluster(&self, found: &Membership, cluster: &str) -> Result<(), Failure> {
         if !["", cluster].contains(&&*found.cluster_id) {
-            Err(self.fault(format!("it is in another cluster, {}: see `netctl cluster leave`, or name a manager of that one with --host", found.cluster_id)))
+            Err(self.fault(format!("the machine is in another cluster, {}: run `netctl cluster leave` on the machine, or name a manager of its cluster with --host", found.cluster_id)))
         } else if ["error", "locked"].contains(&&*found.state) {
             Err(self.fault(format!(
-                "its state is `{}`: see `netctl cluster inspect` there",
+                "the node's state is `{}`: run `netctl cluster inspect` on the machine",
                 found.state
             )))
         } else {
@@ -291,7 +291,7 @@ impl Server {
         let node = self.wait(args.health.timeout, ready).await?;
         if args.manager && node.spec.role != Role::Manager {
             return Err(self.fault(format!(
-                "it is a worker already: see `netctl node promote {}`",
+                "the machine is a worker already: see `netctl node promote {}`",
                 node.name
             )));
         }

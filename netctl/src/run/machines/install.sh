@@ -8,7 +8,7 @@ cat >netd.deb
 # Fails for an upload that is cut off.
 dpkg-deb --fsys-tarfile netd.deb >/dev/null
 found=$(dpkg-deb --show --showformat '${Package}_${Version}_${Architecture}' netd.deb)
-test "$found" = "$1" || { echo "the file contains $found" >&2; exit 1; }
+test "$found" = "$1" || { echo "the file contains $found, not the package that its name states" >&2; exit 1; }
 # Other services are neither removed nor restarted, and edited settings stay.
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 {

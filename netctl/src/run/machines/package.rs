@@ -31,7 +31,7 @@ impl Package {
                 .find(|it| it.version != new.version || it.architecture == new.architecture)
             {
                 return Err(Failure::Over(format!(
-                    "choose between {} and {}: one version, and one package for each architecture",
+                    "choose between {} and {}: the packages must have one version, and differ in their architecture",
                     other.file.display(),
                     file.display()
                 )));

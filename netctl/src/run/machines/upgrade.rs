@@ -89,7 +89,7 @@ pub(in crate::run) async fn upgrade(
             .await?;
         }
         let question = format!(
-            "{name} is the last node. After it, only a backup leads to an earlier release. Continue?"
+            "{name} is the last node. After its upgrade, only a backup leads to an earlier release. Continue?"
         );
         if left.is_empty() && !is_downgrade && !args.yes && !confirm(&question) {
             return Err(Failure::Over(format!(
@@ -123,7 +123,7 @@ fn outcome(nodes: &[Node], target: &Package, health: &Health) -> Result<String, 
         .find(|node| node.engine_version != target.release())
     {
         return Err(Failure::Over(format!(
-            "{} runs {}: repeat the command",
+            "the upgrade is incomplete, because {} runs {}: repeat the command",
             node.name, node.engine_version
         )));
     }
@@ -150,7 +150,7 @@ fn check_release(nodes: &[Node], release: &str) -> Result<(), Failure> {
         .all(|it| numbers(&it.engine_version) > numbers(release))
     {
         return Err(Failure::Over(format!(
-            "no node runs {} any more, so it may not read the cluster's data: only a backup leads back",
+            "no node runs {} any more, so the release may be unable to read the cluster's data: only a backup leads back, see `netctl cluster restore --help`",
             release
         )));
     }
@@ -234,14 +234,16 @@ impl<'a> Step<'a> {
             }
         };
         if !is_node {
-            return Err(server.fault(format!("it is not node {}: see --ssh", node.name)));
+            return Err(server.fault(format!(
+                "the machine at this URL is not node {}: correct the URL with --ssh",
+                node.name
+            )));
         } else if ["installed", "half-configured", "unpacked", "half-installed"]
             .iter()
             .all(|it| server.fact(it).is_empty())
         {
-            return Err(
-                server.fault("its netd is not from a package: upgrade this cluster by hand")
-            );
+            return Err(server
+                .fault("netd on the machine is not from a package: upgrade this cluster by hand"));
         }
         Ok(Self {
             package: server.select(packages)?,
@@ -267,7 +269,7 @@ impl<'a> Step<'a> {
                 check_ready(&node)?;
                 if node.engine_version != self.package.release() {
                     return Err(Failure::Over(format!(
-                        "it still runs {}",
+                        "the node still runs {}",
                         node.engine_version
                     )));
                 }
@@ -284,9 +286,11 @@ impl<'a> Step<'a> {
         if state == "locked" {
             self.server.client.unlock(key).await?;
         }
-        (state == "active")
-            .then_some(())
-            .ok_or_else(|| Failure::Over(format!("its netd is {state}")))
+        (state == "active").then_some(()).ok_or_else(|| {
+            Failure::Over(format!(
+                "netd is {state}, not active: run `netctl cluster inspect` on the machine"
+            ))
+        })
     }
 }
 

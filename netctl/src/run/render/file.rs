@@ -12,7 +12,9 @@ pub(super) fn check(output: &Path, template: &Path) -> Result<(), Failure> {
     let identity = |path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
     let why = match fs::metadata(output) {
         Ok(old) if !old.is_file() => "not a regular file",
-        Ok(_) if identity(output) == identity(template) => "it is the template",
+        Ok(_) if identity(output) == identity(template) => {
+            "the file is the template: name another file with --output"
+        }
         Ok(_) | Err(_) => return Ok(()),
     };
     Err(failure(output, io::Error::other(why)))

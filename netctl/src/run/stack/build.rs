@@ -57,7 +57,7 @@ pub(super) async fn provide(
                     .is_some_and(|it| built < Some(it.updated.0))
             {
                 console.warn(format!(
-                    "the image {} of this node is older than the last change of {name}, and is not deployed: use --build, or --pull to take it",
+                    "the image {} of this node is older than the last change of {name}, and is not deployed: use --build for a new image, or --pull to deploy the older image",
                     tag(build)
                 ));
                 return Ok(false);
@@ -156,6 +156,6 @@ async fn run(
         }
     }
     Err(Failure::Over(
-        "netd stopped before the image was complete".to_owned(),
+        "netd stopped before the image was complete: repeat the deploy".to_owned(),
     ))
 }

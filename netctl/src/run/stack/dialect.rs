@@ -61,7 +61,7 @@ pub(super) async fn check(
             continue;
         }
         let text = format!(
-            "this changes {} of {}: by your edit, or since Docker's client, which has deployed it, reads files by other rules",
+            "this deploy changes {} of {}: by your edit of the files, or because Docker's client, which has deployed the service, reads files by other rules",
             paths.join(", "),
             change.name
         );
@@ -75,7 +75,7 @@ pub(super) async fn check(
         return Ok(());
     }
     Err(Failure::Over(format!(
-        "{}\nNothing has changed. Compare by `netctl stack diff`, and use --force if that is meant, or go on with `docker stack deploy`.",
+        "{}\nNothing has changed. See the changes with `netctl stack diff`; --force applies them, and `docker stack deploy` keeps the rules of Docker's client.",
         refusals.join("\n")
     )))
 }

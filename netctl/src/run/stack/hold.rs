@@ -77,7 +77,7 @@ async fn take(
             StackHold::Held(id) => return Ok(Hold { id, has_waited }),
             StackHold::Refused(reason) => reason,
             StackHold::None => {
-                let text = "the managers grant no hold of the stack: finish the upgrade that `netctl cluster inspect` shows";
+                let text = "the managers cannot lock the stack against other deploys until their upgrade is finished: see `netctl cluster inspect`";
                 return Err(Failure::Over(text.to_owned()));
             }
         };
@@ -87,7 +87,9 @@ async fn take(
             )));
         }
         if !std::mem::replace(&mut has_waited, true) {
-            console.warn(format!("{reason}: waiting for that; --force takes over"));
+            console.warn(format!(
+                "{reason}: waiting for the other command to end; --force takes over"
+            ));
         }
         sleep(RETRY).await;
     }

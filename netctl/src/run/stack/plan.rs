@@ -40,7 +40,7 @@ impl Plan {
             history => history?,
         };
         if history.ties.is_none() && project.has_written_binds() {
-            let text = "this manager does not say where the stack has its directories: upgrade it, or use its own netctl";
+            let text = "this manager is too old to say on which nodes the stack has its directories: upgrade the manager, or use the netctl of the manager's release";
             return Err(Failure::Over(text.to_owned()));
         }
         let site = Site {
@@ -70,7 +70,7 @@ impl Plan {
         let is_stated = wanted.source.name.is_some() && wanted.services.is_empty();
         if is_stated && is_service && before.services.is_empty() {
             console.warn(format!(
-                "{name} is a new stack with all services; for the service alone: `netctl stack deploy STACK {name}`"
+                "{name} is a new stack with all services, since the first argument names the stack; to deploy only the service {name}, use `netctl stack deploy STACK {name}`"
             ));
         }
         check_externals(client, &deployment.externals).await?;

@@ -108,7 +108,7 @@ impl<'a, 'b> Rollout<'a, 'b> {
                 && service.spec.task.restart.condition != api::cluster::RestartCondition::Any;
             if is_left && !is_job(service) {
                 let text = format!(
-                    "{name} has ended for good, and is not restarted: see `netctl service update --force`"
+                    "{name} has ended for good, and is not restarted: start the service with `netctl service update --force {name}`"
                 );
                 rollout.console.warn(text);
             } else if !(is_job(service) && is_same_run || is_left) {
@@ -201,8 +201,11 @@ impl<'a, 'b> Rollout<'a, 'b> {
                 continue;
             }
             let status = snapshot.status(name, judge);
-            let status =
-                status.ok_or_else(|| Failure::Over(format!("service {name} was removed")))?;
+            let status = status.ok_or_else(|| {
+                Failure::Over(format!(
+                    "service {name} was removed by another client meanwhile"
+                ))
+            })?;
             if let Some(failure) = status.failure() {
                 let cause = status
                     .culprit
@@ -213,7 +216,9 @@ impl<'a, 'b> Rollout<'a, 'b> {
                     self.culprit = status.culprit;
                     return Err(Failure::Over(text));
                 }
-                self.console.warn(format!("{text}; it is not required"));
+                self.console.warn(format!(
+                    "{text}; the deploy goes on, because the dependency is not required"
+                ));
             } else if let Some(warning) = &status.warning {
                 self.console.warn(warning.clone());
             } else if !is_open(&status) && before.is_some_and(is_open) {

@@ -64,7 +64,7 @@ impl Files for Disk {
         }
         let kind = fs::metadata(path)?.file_type();
         if (kind.is_char_device() || kind.is_block_device()) && path != Path::new("/dev/null") {
-            return Err(io::Error::other("it is a device"));
+            return Err(io::Error::other("the file is a device"));
         }
         // Pipes serve `--file <(command)`. A blocking open would wait for ever for one without a writer.
         let file = rustix::fs::open(
@@ -75,7 +75,7 @@ impl Files for Disk {
         rustix::fs::fcntl_setfl(&file, OFlags::empty())?;
         File::from(file).take(limit).read_to_end(&mut bytes)?;
         if kind.is_fifo() && bytes.is_empty() {
-            return Err(io::Error::other("it is a pipe without data"));
+            return Err(io::Error::other("the file is a pipe without data"));
         }
         Ok(bytes)
     }
