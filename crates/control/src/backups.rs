@@ -206,7 +206,7 @@ fn dump_obstacle(state: &State, volume: &Volume) -> Option<&'static str> {
             let is_ambiguous = service.spec.any_label(COMMAND).is_some()
                 && claim::first(service).iter().filter(|it| it.writes).count() > 1;
             own_dump_obstacle(&service.spec).or(is_ambiguous.then_some(
-                "its service also has an unnamed volume, so the label belongs on the mount",
+                "its service also has an unnamed volume, so the label belongs on the volume's mount",
             ))
         }
         _ => Some("several services mount it"),
@@ -224,8 +224,9 @@ pub(crate) fn own_dump_obstacle(spec: &ServiceSpec) -> Option<&'static str> {
         .is_job()
         .then_some("a job cannot load a dump")
         .or(has_subpath.then_some("a subpath is mounted"))
-        .or(is_ambiguous
-            .then_some("its service writes to several mounts, so the label belongs on one of them"))
+        .or(is_ambiguous.then_some(
+            "its service writes to several mounts, so the label belongs on one of the mounts",
+        ))
 }
 
 /// Whether a service mounts a device for it. Restored files would hide those of the device.

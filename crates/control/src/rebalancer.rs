@@ -216,11 +216,11 @@ fn step(
     let new = draft
         .get::<Task>(successor)
         .filter(|it| it.is_wanted())
-        .ok_or("its successor was stopped")?;
+        .ok_or("the task that was to replace it was stopped")?;
     let status = &new.status;
     if status.state.has_ended() || status.state < TaskState::Assigned && !status.error.is_empty() {
         return Err(format!(
-            "its successor is {}: {}",
+            "the task that was to replace it is {}: {}",
             status.state.as_str(),
             status.failure()
         ));
@@ -230,7 +230,7 @@ fn step(
         return if end > now {
             Ok(Some(end))
         } else {
-            Err("its successor has not started in time".to_owned())
+            Err("the task that was to replace it has not started in time".to_owned())
         };
     };
     let end = running.after(service.spec.update.monitor.max(service.spec.update.delay));

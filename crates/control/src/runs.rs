@@ -80,7 +80,8 @@ pub(crate) fn skip_past(draft: &mut Draft) {
         };
         runs.schedule.take_due(now);
         if runs.started.take().is_some() {
-            let error = "the cluster was restored from a backup that was made during it".to_owned();
+            let error =
+                "the cluster was restored from a backup that was made during this run".to_owned();
             runs.last = Some(EndedRun {
                 iteration: job.iteration,
                 ended: now,

@@ -233,8 +233,9 @@ fn place_on_owner(draft: &mut Draft, hosts: &mut NodeSet, group: &mut Vec<Arc<Ta
         .position(|it| writes && awaits_return(draft, it, owner))
     {
         let owner = draft.node_name(owner);
-        let reason =
-            format!("volume data is on {owner} ({name}): drain that node to run on another copy");
+        let reason = format!(
+            "volume data is on {owner} ({name}): the node does not answer, and the task waits for it; to run on another copy without this data, run `netctl node update --availability drain {owner}`"
+        );
         return refuse(draft, &group.remove(index), &reason);
     }
     let Some(host) = hosts.get_mut(owner).filter(|it| it.rank().0 == 0) else {
@@ -322,6 +323,12 @@ fn place_with_volumes(draft: &mut Draft, hosts: &mut NodeSet, task: &Arc<Task>) 
         }
     }
     if let Some(home) = home {
+        if draft.is_down(home.node) {
+            misfit = format!(
+                "node {} is down; start the node, or if the node is lost, see `netctl volume recover --help`",
+                draft.node_name(home.node)
+            );
+        }
         return refuse(draft, task, &format!("{}: {misfit}", home.text));
     }
     place(draft, hosts, std::slice::from_ref(task));

@@ -131,7 +131,9 @@ pub fn of_runs(state: &State, job: &Service, now: Time) -> Option<(String, Strin
     {
         let node = state.node_name(task.node?);
         return Some((
-            format!("its run may go on at {node}, which is down: give it up if that node is off"),
+            format!(
+                "its run may go on at {node}, which is down; if the node is off, restart the job to give the run up"
+            ),
             command("restart", job),
         ));
     }
@@ -230,7 +232,7 @@ fn of_endings(
 
 fn ending(status: &TaskStatus) -> String {
     if status.state == TaskState::Complete {
-        return "its command has ended with status 0: that of a service has to stay in the foreground".to_owned();
+        return "its command has ended with status 0: the command of a service has to stay in the foreground".to_owned();
     }
     status.failure()
 }

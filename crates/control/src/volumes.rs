@@ -191,7 +191,7 @@ fn home_of(state: &State, task: &Task, claim: &Claim) -> Result<Option<Home>, St
         let mut nodes = predecessors(state, volume, task).map(|it| it.node);
         return match nodes.find(|it| claim.writes && state.is_down(*it)) {
             Some(node) => Err(format!(
-                "volume {name} may still be written on {}: if that node is off, run `netctl volume recover {name}`",
+                "volume {name} may still be written on {}: the node is down, and its task may still run; if that node is off, run `netctl volume recover {name}`",
                 state.node_name(node)
             )),
             None => Ok(None),
@@ -200,7 +200,7 @@ fn home_of(state: &State, task: &Task, claim: &Claim) -> Result<Option<Home>, St
     if let Some(other) = volume.contender.filter(|_| state.is_down(owner)) {
         let [owner, other] = [owner, other.node].map(|it| state.node_name(it));
         return Err(format!(
-            "volume data is on {owner} ({name}), and {other} has a copy that may be older or newer: see `netctl volume recover --help`"
+            "volume data is on {owner} ({name}), which is down, and {other} has a copy that may be older or newer; start {owner}, or if the node is lost, see `netctl volume recover --help`"
         ));
     }
     if let Some(reason) = returns::reason_to_wait(state, volume) {

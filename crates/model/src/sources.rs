@@ -31,7 +31,9 @@ pub enum BadSources {
         network: IpNetwork,
     },
     /// IPv4 addresses in the form of IPv6, which no client has.
-    #[error("`{given}` are IPv4 addresses: write them as such")]
+    #[error(
+        "`{given}` are IPv4 addresses in IPv6 notation: write them as IPv4, such as 192.0.2.0/24"
+    )]
     Mapped {
         /// As it was given.
         given: IpNetwork,

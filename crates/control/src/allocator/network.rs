@@ -127,8 +127,7 @@ impl Allocator {
         if let Some((node, prefix)) = hosts::user(state, subnet) {
             let (name, host) = (&network.spec.name, &node.description.hostname);
             let reason = format!(
-                "subnet {subnet} of network {name} overlaps {prefix}, which node {host} uses: give the network another \
-                 by `netctl network update {name} --subnet SUBNET`"
+                "subnet {subnet} of network {name} overlaps {prefix}, which node {host} uses; give the network another subnet with `netctl network update {name} --subnet SUBNET`"
             );
             return Err(Shortage { space, reason });
         }
@@ -242,7 +241,7 @@ impl Allocator {
                 let is_vip = holder.0 == Kind::Service;
                 let purpose = if is_vip { " while allocating VIP" } else { "" };
                 let reason = format!(
-                    "could not find an available IP{purpose}: {subnet} of network {name} is used up"
+                    "could not find an available IP{purpose}: {subnet} of network {name} is used up; give the network a larger subnet with `netctl network update {name} --subnet SUBNET`"
                 );
                 return Err(Shortage { space, reason });
             };

@@ -353,7 +353,7 @@ fn a_task_that_finds_no_address_says_so_and_gets_the_next_that_is_free() {
     assert_eq!(waiting.status.state, TaskState::New);
     assert_eq!(
         waiting.status.error,
-        "could not find an available IP: 10.9.0.0/29 of network net-102 is used up"
+        "could not find an available IP: 10.9.0.0/29 of network net-102 is used up; give the network a larger subnet with `netctl network update net-102 --subnet SUBNET`"
     );
     world.end(302, TaskState::Failed);
     assert_eq!(world.task_addresses(304), world.task_addresses(302));

@@ -78,7 +78,7 @@ pub fn unused_labels(state: &State) -> Vec<String> {
             .is_some_and(|record| record.schedule.is_none());
         if lacks_schedule && state.backups().is_some() && subject.label(state, SCHEDULE).is_some() {
             all.push(format!(
-                "{name} follows the cluster's schedule: {SCHEDULE} needs a cron expression, and 0.11.0 on all nodes"
+                "{name} follows the cluster's schedule: the label {SCHEDULE} counts only if it is a cron expression and all nodes run 0.11.0"
             ));
         }
     }

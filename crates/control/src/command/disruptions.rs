@@ -26,7 +26,7 @@ pub(super) fn of_update(
     warnings.extend(crate::backups::exclusions(state, spec));
     if is_amendment && super::changes_access(&old.spec, spec) {
         warnings.push(format!(
-            "service {name} is being updated: a rollback undoes that update, and keeps this change; if it is paused, `service update --force` resumes it"
+            "service {name} is being updated: a rollback undoes the update, and keeps this change of access; if the update is paused, resume it with `netctl service update --force {name}`"
         ));
     }
     warnings.extend(idle_removals(state, &old.spec, spec));
@@ -52,7 +52,7 @@ pub(super) fn of_update(
         && let Some(((port, _), target)) =
             kept.find(|kept| spec.endpoint.ports.iter().all(|it| it.target != kept.1))
     {
-        warnings.push(format!("tasks of {name} still serve port {port} on {target}, and lose its clients now: to undo that, publish that target again"));
+        warnings.push(format!("tasks of {name} still serve port {port} on {target}, and lose its clients now: the new spec no longer publishes target port {target}; to undo this, publish the target port again"));
     }
     // Only the nodes with its tasks describe a service to the others.
     let down = running
@@ -96,7 +96,7 @@ pub(super) fn of_update(
         && names.peek().is_some()
         && (before.is_audit || has_lost || names.any(|it| lacks(&before, it)))
     {
-        warnings.push(format!("addresses that {name} has looked up without an audit or a rule for their name are refused until it does so again: `netctl service restart {name}` sees to that"));
+        warnings.push(format!("{name} cannot reach the addresses that it has looked up so far without an audit or a rule for their name: a rule for a name allows only the answers to later DNS queries; run `netctl service restart {name}`"));
     }
     warnings
 }
@@ -106,7 +106,7 @@ pub(super) fn unguarded(spec: &ServiceSpec, targets: &BTreeSet<Port>) -> String 
     let targets =
         Vec::from_iter(targets.iter().take(MAX_PORTS).map(ToString::to_string)).join(", ");
     format!(
-        "{FROM} of {} does not cover its published port to {targets}, which is open to all tasks and machines: see `from` and {}",
+        "{FROM} of {} does not cover its published port to {targets}, which is open to all tasks and machines; to restrict the port, list its clients in the label {}",
         spec.name,
         ServiceSpec::PORTS_FROM
     )
@@ -143,10 +143,10 @@ fn lasting_connections(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     let end = if old.task == new.task {
         format!("`netctl service restart {}`", new.name)
     } else {
-        "the end of their task".to_owned()
+        "the replacement of their task".to_owned()
     };
     Some(format!(
-        "open connections to port {number} go on, whatever its list: {end} or a block ends them"
+        "open connections to port {number} go on: the new allowlist applies only to new connections; {end} or `netctl block add PREFIX` ends the open connections"
     ))
 }
 
@@ -205,10 +205,10 @@ pub fn unready_warnings(
         NodeState::Ready => None,
         NodeState::Down if state.get::<Node>(id).is_some_and(|it| it.has_left()) => None,
         NodeState::Down => Some(format!(
-            "tasks of {what} on nodes that are down keep their network policy until those return"
+            "tasks of {what} on nodes that are down keep their network policy until the nodes return"
         )),
         NodeState::Unknown => Some(format!(
-            "tasks of {what} on node {} may keep their network policy until that is ready: see `netctl node ls`",
+            "tasks of {what} on node {} may keep their network policy until the node is ready: see `netctl node ls`",
             state.node_name(id)
         )),
     };

@@ -157,19 +157,18 @@ pub enum CommandError {
     SubnetTaken { subnet: IpNetwork, network: String },
     /// Tasks have their gateway addresses in this range.
     #[error(
-        "subnet {subnet} overlaps {kept}, which is reserved for the tasks' gateways: choose another"
+        "subnet {subnet} overlaps {kept}, which is reserved for the tasks' gateways: choose another subnet"
     )]
     SubnetKept { subnet: IpNetwork, kept: IpNetwork },
     /// A task could get that address.
-    #[error("subnet {subnet} has the floating address {address}: choose another")]
+    #[error("subnet {subnet} has the floating address {address}: choose another subnet")]
     SubnetFloating {
         subnet: IpNetwork,
         address: std::net::IpAddr,
     },
     /// The host of a node uses addresses of the subnet.
     #[error(
-        "subnet {subnet} overlaps {prefix}, which node {node} uses: choose another with --subnet, or leave it out for \
-         one that is free"
+        "subnet {subnet} overlaps {prefix}, which node {node} uses: choose another subnet with --subnet, or omit --subnet to get a free subnet"
     )]
     SubnetUsed {
         subnet: IpNetwork,
@@ -182,7 +181,9 @@ pub enum CommandError {
     )]
     PoolsUsed { pools: String },
     /// The addresses in use would not fit into the new subnet.
-    #[error("subnet {subnet} is smaller than {present}, which it is to replace")]
+    #[error(
+        "subnet {subnet} is smaller than {present}, the network's present subnet: the addresses in use might not fit; choose a subnet that is at least as large"
+    )]
     Smaller {
         subnet: IpNetwork,
         present: IpNetwork,
@@ -192,7 +193,7 @@ pub enum CommandError {
     OtherFamily { name: String, family: Family },
     /// The VNI changes with the subnets.
     #[error(
-        "network {name} was created with a VNI of its own, which would change: create another network"
+        "the subnet of network {name} cannot change: the network was created with a VNI of its own, and a new subnet needs a new VNI; create another network"
     )]
     FixedVni { name: String },
     /// The cluster's setting prevails.
@@ -202,17 +203,17 @@ pub enum CommandError {
     ClusterEncrypts { name: String },
     /// The node would go on encrypting, and drop plain packets.
     #[error(
-        "node {node} is down, and the end of encryption would cut off its tasks: wait for it, or remove it"
+        "encryption cannot be turned off: node {node} is down, and its tasks would be cut off; start the node, or remove it with `netctl node rm {node}`"
     )]
     NodeEncrypts { node: String },
     /// The published port would receive the packets of the tunnel.
     #[error(
-        "{publisher} publishes port {port}/udp, which encryption needs: give it another port, or give all nodes another `tunnel_port`"
+        "{publisher} publishes port {port}/udp, which encryption needs: publish another port, or give all nodes another `tunnel_port`"
     )]
     TunnelPortPublished { publisher: String, port: u16 },
     /// Encryption would cut off the tasks of a node.
     #[error(
-        "node {node} cannot encrypt, so its tasks would lose their networks: {reason}; correct that, or remove the node"
+        "node {node} cannot encrypt, so its tasks would lose their networks: {reason}; run `netctl doctor` on the node, and correct the cause or remove the node"
     )]
     NodeCannotEncrypt { node: String, reason: String },
     /// Format 9 cannot store the setting.
@@ -252,17 +253,23 @@ pub enum CommandError {
     )]
     TakeoverDuringUpgrade,
     /// An undo of the move would remove that service.
-    #[error("netd has a service {0} that no move has created: remove it there")]
+    #[error(
+        "netd has a service {0} that no move has created: an undo of the move would remove the service; remove it from netd first with `netctl service rm {0}`"
+    )]
     NotFromSwarm(String),
     /// An update has reached a service during its move or its return.
-    #[error("service {0} is half moved: wait for `netctl migrate move` or `back`, or repeat that")]
+    #[error(
+        "service {0} is half moved: `netctl migrate move` or `back` has not finished; wait for the command, or repeat it if it was interrupted"
+    )]
     HalfMoved(String),
     /// A new user would keep a volume from its return, while its services are down.
-    #[error("{0} is returning to the swarm: wait for `netctl migrate back`, or repeat that")]
+    #[error(
+        "{0} is returning to the swarm: `netctl migrate back` has not finished; wait for the command, or repeat it if it was interrupted"
+    )]
     Returning(String),
     /// The journal of a takeover has this name, port or volume in the swarm.
     #[error(
-        "{0} has not moved from dockerd: see `netctl migrate plan`, or `volume import --node`; if it is gone there, run `netctl migrate prepare`, or without a swarm `netctl migrate forget`; the label moved-from-swarm=no overrides this"
+        "{0} has not moved from dockerd: the takeover reserves the swarm's names, ports and volumes until they move, unless the new service has the label moved-from-swarm=no; see `netctl migrate plan` (if the swarm no longer has {0}, run `netctl migrate prepare`)"
     )]
     InSwarm(String),
     /// A constraint has the ID that a node has had in the swarm.

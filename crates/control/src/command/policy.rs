@@ -113,7 +113,7 @@ pub fn change_network_clients(
     let mut warnings = Vec::from_iter(idle);
     let names = Vec::from_iter(guarded.iter().map(|it| it.name.as_str())).join(", ");
     let warning = super::access::added(&old, &rules(&spec)).filter(|_| !names.is_empty()).map(|rules| {
-        format!("this adds {rules} to the own lists of {names}, too; to open only the other members, remove all rules, and then `none`")
+        format!("this adds {rules} to the own lists of {names}, too; to open only the other members, first remove all rules of the network, and then the rule `none`")
     });
     warnings.extend(warning);
     if implied.is_some() && super::access::opens(&old, &rules(&spec)) {
@@ -230,11 +230,11 @@ fn host_settings(spec: &ServiceSpec, policy: &Policy) -> Vec<String> {
             .any(|it| it.peer.has_name(&host.to_ascii_lowercase()))
     };
     let hosts = container.gateway_hosts.iter().filter(is_named);
-    let hosts = hosts.map(|it| format!("{name} has {it} in /etc/hosts, and asks no DNS server for it: add the nodes' subnet to {TO}"));
+    let hosts = hosts.map(|it| format!("{name} has {it} in /etc/hosts, and asks no DNS server for it: a rule for a name allows only answers of DNS; add the nodes' subnet to {TO}"));
     let range = container.sysctls.get("net.ipv4.ip_local_port_range");
     let first = range.and_then(|it| it.split_whitespace().next()?.parse::<u16>().ok());
     let replies = (policy.from.is_some() && first.is_some_and(|it| it < FIRST_EPHEMERAL)).then(|| {
-        format!("with its ip_local_port_range, {name} needs a rule without ports in {FROM} for replies of UDP servers on ports from {FIRST_EPHEMERAL} that it does not ask at a VIP")
+        format!("{name} may lose replies of UDP servers that listen on port {FIRST_EPHEMERAL} or above, unless it dials their VIP: its ip_local_port_range starts below {FIRST_EPHEMERAL}, so its policy takes the replies for new connections; add these servers to {FROM} without ports")
     });
     hosts.chain(replies).collect()
 }
@@ -257,7 +257,7 @@ pub fn network_warnings(state: &State, spec: &NetworkSpec, coming: &[ServiceSpec
     let hidden = lists
         .filter(|(option, label)| option != label)
         .map(|(option, _)| {
-            format!("the label {FROM} of {what} has no effect: its option counts, `{option}`")
+            format!("the label {FROM} of {what} has no effect: the driver option of the same name overrides the label with `{option}`; remove the label or the option")
         });
     unknown
         .chain(hidden)
@@ -316,7 +316,7 @@ fn unmatched(
     });
     let warnings = rules.into_iter().map(|rule| {
         format!(
-            "rule `{}` in {FROM} of {what} names no service yet; from a stack, one outside of stacks is service:NAME",
+            "rule `{}` in {FROM} of {what} names no service yet: check the name; in a stack, write service:NAME for a service that belongs to no stack",
             rule.text
         )
     });

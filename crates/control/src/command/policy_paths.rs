@@ -117,7 +117,7 @@ impl<'a> Member<'a> {
             rules(it).map_or(!allows(None), |mut all| all.any(|it| !allows(it.ports)))
         })?;
         Some(format!(
-            "{client} finds {name} on network {chosen}, which refuses connections that {better} allows: add a rule, or have it ask for {name}.{better}"
+            "{client} finds {name} on network {chosen}, which refuses connections that {better} allows: add a rule for {client} on {chosen}, or let {client} dial {name}.{better}"
         ))
     }
 }

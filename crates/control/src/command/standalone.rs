@@ -39,7 +39,7 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
             .find(|it| ports.contains(&(it.port, it.protocol)))?;
         let node = &state.get::<Node>(node)?.description.hostname;
         Some(format!(
-            "container {} on {node} publishes port {}, and loses it while {} has it there",
+            "container {} on {node} publishes port {}, and loses it while {} publishes the same port on that node; give the container or the service another port",
             container.name, taken.port, spec.name
         ))
     });

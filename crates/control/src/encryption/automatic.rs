@@ -41,8 +41,7 @@ pub enum JoinObstacle {
     NodeCannotEncrypt,
     /// The published port would receive the packets of the tunnel.
     #[error(
-        "this node's address is public, so the cluster would encrypt all networks, but a service or container publishes \
-         port {0}/udp, which that needs: give it another port, or give all nodes another `tunnel_port`"
+        "this node's address is public, so the cluster would encrypt all networks, but a service or container publishes port {0}/udp, which encryption needs: publish another port, or give all nodes another `tunnel_port`"
     )]
     PortPublished(u16),
     /// The port of the tunnel has failed its test on nodes of the cluster. The text names them.

@@ -82,7 +82,7 @@ impl Predecessors {
         };
         if service.runs.is_some() && dismissed.iter().any(is_former_run) {
             return Some(
-                "a removed job with this command may still run: if its node is off, see `netctl node rm`",
+                "a removed job with this command may still run: its node has not reported the end; if its node is off, see `netctl node rm`",
             );
         }
         let is_single =
@@ -98,7 +98,9 @@ impl Predecessors {
             && matches!(service.spec.mode, Mode::ReplicatedJob { total: 1, .. })
             && (state.tasks_of(service.id).any(may_run) || dismissed.iter().any(is_earlier_run))
         {
-            return Some("the job may still run: if its node is off, see `netctl node rm`");
+            return Some(
+                "the job may still run: its node has not reported the end; if its node is off, see `netctl node rm`",
+            );
         }
         let ending = || dismissed.iter().filter(|it| runs(it));
         let shares_path = |old: &Arc<Task>| {

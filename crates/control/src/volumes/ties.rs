@@ -252,14 +252,14 @@ pub(crate) fn reason_to_wait(state: &State, task: &Task) -> Option<String> {
         && !pin.leaves_any(state.all::<Node>().map(AsRef::as_ref), &service.spec)
     {
         return Some(format!(
-            "its takeover keeps it on {}, which cannot run it: the task waits. To start on another node without the files, deploy or update with --force-data",
+            "its takeover keeps it on {}, which cannot run it: the task waits; to start on another node without the files, deploy or update with --force-data",
             pin.names()
         ));
     }
     holding(&service.ties, &service.spec).find_map(|(_, tie)| {
         let (absence, Tie { source, node, .. }) = (tie.absence(state)?, tie);
         Some(format!(
-            "directory {source} is on {node}, which {absence}: the task waits for that node. To start on another one without the files, deploy or update with --force-data"
+            "directory {source} is on {node}, which {absence}: the task waits for that node; to start on another node without the files, deploy or update with --force-data"
         ))
     })
 }

@@ -40,7 +40,7 @@ pub enum BadLog {
     },
     /// An option asks for TLS.
     #[error(
-        "log opt '{0}' is not supported: log drivers have no TLS, so send to a relay on the node"
+        "log opt '{0}' is not supported: log drivers have no TLS; send the logs to a relay on the node"
     )]
     Tls(String),
     /// The template in the option `tag` is invalid.

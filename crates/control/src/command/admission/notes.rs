@@ -107,7 +107,7 @@ fn of_access(state: &State, proposal: &Proposal, verb: &Verb<'_>) -> Vec<Finding
     });
     let texts = closed.take(MAX_PORTS).map(|(_, port)| {
         format!(
-            "the port to {} of {name} admits no client from outside: its rule has {}, and {} none of those",
+            "the port to {} of {name} admits no client from outside: its rule has {}, and the label {} allows none of these clients; add the clients to the label",
             port.target, port.from, ServiceSpec::PORTS_FROM
         )
     });

@@ -153,7 +153,7 @@ fn keep_completed(state: &State, now: &Service, spec: &mut ServiceSpec) -> Optio
     spec.labels.insert(label.clone(), value.clone());
     spec.task.restart.condition = now.spec.task.restart.condition;
     Some(format!(
-        "service {} has completed, and keeps its restart policy: change that with --restart-condition",
+        "service {} has completed, and keeps its restart policy; to change the policy, use `netctl service update --restart-condition`",
         spec.name
     ))
 }

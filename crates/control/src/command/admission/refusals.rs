@@ -215,7 +215,7 @@ fn second_writers(state: &State, proposal: &Proposal, verb: &Verb<'_>) -> Vec<Fi
     let outsiders = rivals(state, spec).filter(|rival| rival.is_owned && !is_member(rival.service));
     let mut refusals = Code::SecondWriter.each(outsiders.map(|rival| {
         format!(
-            "service {name} would write volume {} beside {}, which is not in the same stack: mount it read-only, or set the label netd.writers=many",
+            "service {name} would write volume {} beside {}, which is not in the same stack: two writers can damage the data; mount the volume read-only, or set the label netd.writers=many",
             rival.volume, rival.service.spec.name
         )
     }));
@@ -235,12 +235,12 @@ fn second_writers(state: &State, proposal: &Proposal, verb: &Verb<'_>) -> Vec<Fi
         refusals.extend(match &listed {
             Some(listed) if !listed.contains(old) => data().map(|data| {
                 Code::DroppedWriter.with(format!(
-                    "service {old} is not in the files, and would write {data} beside {name}: use --prune to stop it first, or keep it in the files"
+                    "service {old} is not in the files, and would write {data} beside {name}: two writers can damage the data; use --prune to stop {old} first, or keep {old} in the files"
                 ))
             }),
             None if spec.task.process.is_same_as(&other.spec.task.process) => data().map(|data| {
                 Code::TwinWriter.with(format!(
-                    "service {name} would write {data} beside {old}, and runs the same program: use --prune, or set the label netd.writers=many"
+                    "service {name} would write {data} beside {old}, and runs the same program: two writers can damage the data; use --prune to remove {old}, or set the label netd.writers=many"
                 ))
             }),
             Some(_) | None => None,
@@ -339,7 +339,7 @@ fn open_ports(proposal: &Proposal) -> Option<Finding> {
     let restriction = if has_policy {
         format!("{FROM} does not cover published ports")
     } else {
-        "the rule of another number does not cover it".to_owned()
+        "the rule of another published port to the same target does not cover this port".to_owned()
     };
     let label = ServiceSpec::PORTS_FROM;
     Some(Code::OpenPort.with(format!(

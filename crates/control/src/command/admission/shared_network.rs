@@ -75,5 +75,5 @@ fn guest_fault(spec: &ServiceSpec) -> Option<&'static str> {
             .iter()
             .any(|label| spec.any_label(label).is_some());
     common_fault(spec).or(has_own
-        .then_some("has networks, ports or a policy of its own: give those to the other service"))
+        .then_some("has networks, ports or a policy of its own; move these settings to the service that provides the network"))
 }

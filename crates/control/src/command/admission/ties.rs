@@ -107,7 +107,7 @@ fn other_directories(
         let is_kept = binds(spec).any(|(_, source)| source == *old) || links.contains(&(mount.target.clone(), (*old).to_owned()));
         let is_relative = |tie: &Tie| tie.is_stated && [*old, new].contains(&tie.source.as_str());
         (!is_kept && ties.iter().chain(stated).any(is_relative)).then(|| {
-            format!("service {name} has its data in {old}, not in {new}: deploy from there, or copy the files and use netctl's --force-data")
+            format!("service {name} has its data in {old}, not in {new}: new tasks would start without the data; deploy from the earlier directory, or copy the files and use netctl's --force-data")
         })
     });
     texts.collect()

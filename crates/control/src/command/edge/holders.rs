@@ -170,7 +170,7 @@ pub fn kept_ports(exposure: &Exposure<'_>, report: &AddressReport) -> Vec<String
     let notes = ports.filter_map(|(service, (port, protocol))| {
         let node = report.kept_ports.get(&(port, protocol))?;
         Some(format!(
-            "{node}: it has another server on {port}/{protocol} than {service}"
+            "{node}: it has another server on {port}/{protocol} than {service}, so the address does not forward this port to {service} on this node"
         ))
     });
     notes.take(MAX_NOTES).collect()
@@ -205,7 +205,7 @@ pub fn local_servers(
     let note = |node: &&Node| {
         let names = only_on(state, &exposure, node, &eligible)?;
         Some(format!(
-            "{}: the address reaches {names} only while it is there: see --constraint",
+            "{}: the address reaches {names} only while this node holds the address; to keep the address on this node, create it with --constraint",
             node.description.hostname
         ))
     };

@@ -173,7 +173,7 @@ impl<'a> Exposure<'a> {
         let left_out = list(left_out.map(|spec| spec.name.as_str()).collect());
         if !left_out.is_empty() {
             let effect = if self.forwards.has_holder_ports {
-                "answer only while their task is on the holder"
+                "answer only while their task is on the node that holds the address"
             } else {
                 "do not answer on the address"
             };
@@ -213,7 +213,7 @@ impl<'a> Exposure<'a> {
             .chain(self.container_ports())
             .find(|(_, port)| own.contains(port))?;
         Some(format!(
-            "address {} serves {port}/{protocol} of only one of {name} and {rival}: give one of them another port",
+            "address {} serves {port}/{protocol} of only one of {name} and {rival}: both services publish the port; give one service another port",
             self.address
         ))
     }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadAddress {
     #[error(
-        "the label netd.addresses takes IP addresses, separated by commas, and is one of the container"
+        "the label netd.addresses is not valid: it has to be a container label with IP addresses, separated by commas; set it with --container-label"
     )]
     Label,
     #[error(
@@ -14,7 +14,7 @@ pub enum BadAddress {
     )]
     SeveralTasks,
     #[error(
-        "address {0} is in no stated subnet of the service's networks, or is not one for a task"
+        "address {0} cannot be a fixed address: it is in no stated subnet of the service's networks, or is reserved there; choose a free address of a network that was created with --subnet"
     )]
     Outside(IpAddr),
     #[error("address {address} belongs to service {service}")]

@@ -12,7 +12,7 @@ pub enum BadEdge {
     #[error("{0} is not an address that clients can reach")]
     Unreachable(IpAddr),
     /// A node or a network has the address.
-    #[error("address {0} belongs to {1}: choose a free one of the nodes' network")]
+    #[error("address {0} belongs to {1}: choose a free address of the nodes' network")]
     Used(IpAddr, String),
     /// The address exists.
     #[error("address {0} exists already")]
@@ -24,7 +24,7 @@ pub enum BadEdge {
     #[error("address {0} is on all nodes, and cannot move")]
     OnAll(IpAddr),
     /// A change of a node would take an address from its clients.
-    #[error("{0}: to do that all the same, use `netctl node update`")]
+    #[error("{0}; to make the change anyway, use `netctl node update`")]
     Stranded(String),
     /// An entry of `--forward` cannot be read.
     #[error(
@@ -33,7 +33,7 @@ pub enum BadEdge {
     Forward(String),
     /// `--forward all` would expose services that the command does not name. The text lists those with ports in host mode.
     #[error(
-        "`all` names no service, and an address forwards only those that are named: list them in --forward (with ports in host mode: [{0}])"
+        "`all` names no service: an address forwards only the services that are named; list the services in --forward (with ports in host mode: [{0}])"
     )]
     ForwardAll(String),
     /// A port in `--forward` stands for no service.

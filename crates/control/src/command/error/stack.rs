@@ -30,7 +30,7 @@ pub enum StackRefusal {
     #[error("pruning would leave stack {0} without services: run `netctl stack rm {0}`")]
     PruneAll(String),
     #[error(
-        "it exists, and cannot become internal: give it another name, or remove the stack first"
+        "the network exists, and cannot become internal: give the network another name, or remove the stack first"
     )]
     NotInternal,
     /// Another deploy or rollback is under way.
@@ -41,10 +41,12 @@ pub enum StackRefusal {
         seconds: u64,
     },
     /// The client's hold has ended.
-    #[error("another deploy has taken stack {0} over, or the stack was removed")]
+    #[error(
+        "another deploy has taken stack {0} over, or the stack was removed; see `netctl stack history {0}`"
+    )]
     HoldLost(String),
     #[error(
-        "release {number} of stack {name} cannot run ({}): correct that, or restore the rest with --force",
+        "release {number} of stack {name} cannot run ({}): correct the cause, or restore the rest of the release with --force",
         reasons.join("; ")
     )]
     PartialRollback {
@@ -53,7 +55,7 @@ pub enum StackRefusal {
         reasons: Vec<String>,
     },
     #[error(
-        "release {number} gives {service} other files at {target}, without what it has written since: to accept that, use --force"
+        "release {number} gives {service} other files at {target}: the service would run without the data that it has written since; to roll back anyway, use --force"
     )]
     OtherData {
         number: u64,

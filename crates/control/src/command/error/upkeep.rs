@@ -7,7 +7,9 @@ use model::ServiceName;
 pub enum UpkeepRefusal {
     #[error("only a job can have a schedule: use the mode replicated-job or global-job")]
     NoJob,
-    #[error("service {0} has no schedule: see `netctl service restart {0}`")]
+    #[error(
+        "service {0} has no schedule: only a scheduled job runs on request; to start its tasks again, use `netctl service restart {0}`"
+    )]
     NoSchedule(ServiceName),
     #[error(
         "job {0} would run at once without its schedule: set netd.schedule to `manual`, or first run `netctl service rm {0}`"
@@ -40,7 +42,7 @@ pub enum UpkeepRefusal {
     #[error("the label netd.backup=false leaves {0} out of backups")]
     Excluded(String),
     #[error(
-        "secret {0} opens the repository of backups: name another with `netctl backup enable`, or disable them"
+        "secret {0} opens the repository of backups, and is still needed; first give the backups another secret with `netctl backup enable`, or run `netctl backup disable`"
     )]
     Secret(String),
     #[error(

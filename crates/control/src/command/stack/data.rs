@@ -106,7 +106,7 @@ impl Transition<'_> {
             .filter(|it| it.plain_name() == object.plain_name());
         let newest = versions.max_by_key(|it| it.meta().created)?;
         if let Some(newest) = newest.name().filter(|it| *it != name) {
-            self.warn(format!("{} {name} is outdated: its stack has rotated it to {newest}, which the files have to name", T::KIND.as_str()));
+            self.warn(format!("{} {name} is outdated: its stack has rotated it to {newest}; name {newest} in the Compose files", T::KIND.as_str()));
         }
         Some(object)
     }

@@ -66,7 +66,7 @@ impl Transition<'_> {
             self.warn(Code::KeptRestriction.with(text).to_string());
         } else if next.is_none() && !is_lifted {
             let text = format!(
-                "it would lose the restriction {label}: state that option, or lift it by {label}={}",
+                "the network would lose the restriction {label}: state the option again, or lift the restriction by {label}={}",
                 policy::ANY
             );
             return Err(CommandError::NotAdmitted(vec![
@@ -161,7 +161,7 @@ impl Transition<'_> {
         }
         let fixed = fixed_differences(now, wanted).join(", ");
         if !fixed.is_empty() {
-            self.warn(format!("network {name} exists, and these settings of it are not changed: {fixed}; give it another name, or remove the stack first"));
+            self.warn(format!("network {name} exists, and these settings of it are not changed: {fixed}; give the network another name, or remove the stack first"));
         }
         let lists = [&now.spec, &spec].map(|it| policy::Policy::of_network(it).unwrap_or_default());
         // Without the network's list, only members with their own refuse anyone.

@@ -280,7 +280,7 @@ impl Transition<'_> {
         match now.as_ref().filter(is_at_rest) {
             Some(now) => self.restore_at_rest(now, verb, step)?,
             None if is_job => self.remarks.failures.push(format!(
-                "job {name} is not restored, since that would run it: deploy its earlier files to do so"
+                "job {name} is not restored: restoring a job would run it; to run the earlier job, deploy its earlier files"
             )),
             None => {
                 let later = now.filter(|now| !is_done(&self.draft, now));

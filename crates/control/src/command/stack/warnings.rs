@@ -44,7 +44,7 @@ impl Transition<'_> {
                     .iter()
                     .all(|it| it.any_label(label) != Some(list))
             {
-                self.warn(format!("the removed service {} has had {label}={list}, which no service of the files has", pruned.name));
+                self.warn(format!("the removed service {} has had {label}={list}, which no service of the files has; if the service was renamed, give the new service this label", pruned.name));
             }
         }
     }
@@ -137,7 +137,7 @@ pub(super) fn removed_policies(state: &State, stack: &str) -> Option<String> {
             .chain(networks.map(|it| it.name.as_str())),
     )
     .join(", ");
-    (!names.is_empty()).then(|| format!("the restrictions of {names} go with the stack: a new deploy has only those of its files"))
+    (!names.is_empty()).then(|| format!("the restrictions of {names} go with the stack: a new deploy has only the restrictions that its files state"))
 }
 
 /// A warning for each unnamed volume of a service that is removed.

@@ -52,7 +52,7 @@ fn of_nodes(state: &State, spec: &ServiceSpec) -> Option<String> {
         ));
     }
     let fits = allowed().any(|it| Room::of(it).has(&spec.task.resources));
-    (!fits).then(|| format!("no node is large enough for the reservations of {name}"))
+    (!fits).then(|| format!("no node is large enough for the reservations of {name}; lower --reserve-cpu or --reserve-memory, or add a larger node"))
 }
 
 /// A task that runs, and would be stopped although no node takes its successor.
@@ -183,7 +183,7 @@ fn of_ties(state: &State, service: &Service) -> Option<String> {
     let mut ties = service.holding_ties().into_iter();
     let tie = ties.find(|tie| state.all::<Node>().all(|node| !tie.is_on(node)))?;
     Some(format!(
-        "service {} has its directory {} on {}, which is not in the cluster: to go on with the files of another node, use --force-data",
+        "service {} has its directory {} on {}, which is not in the cluster; to start on another node without these files, deploy or update with --force-data",
         service.spec.name, tie.source, tie.node
     ))
 }

@@ -158,7 +158,7 @@ fn of_places(state: &State, before: &Service, service: &Service) -> Vec<String> 
             && !had.contains(outer)
         {
             warnings.push(format!(
-                "the files of {name} at {path} stay in {}, and are no part of {source} or of its backups, unless that has files there already",
+                "the files of {name} at {path} stay in {}, and are no part of {source} or of its backups, unless {source} already has files at this path",
                 inner.source
             ));
         }
@@ -205,7 +205,7 @@ fn of_slots(state: &State, before: &Service, service: &Service) -> Option<String
     let task = tasks.find(|it| matches!(it.slot, Slot::Number(_)) && it.slot > last)?;
     (by_slot(service) && !by_slot(before)).then(|| {
         format!(
-            "{} has a task in slot {}, whose volume no task gets after a scale to 0 and back: scale it to 0 and back first",
+            "{} has a task in slot {}, and its slots have gaps: after a later scale to 0 and back, no task would get the volume of this slot; scale the service to 0 and back before it writes data",
             service.spec.name, task.slot
         )
     })
@@ -226,7 +226,7 @@ fn of_templates(before: Option<&Service>, service: &Service) -> Option<String> {
     let mount = data_mounts(&spec.task)
         .find(|it| it.writes && it.name_in(service, Slot::Number(1)).is_none())?;
     Some(format!(
-        "volume {} has no owner, and the next task of {} may start on an empty one: give it a fixed name, or label it netd.scope=node",
+        "volume {} has no owner, and the next task of {} may start on an empty volume: the name changes with the node or the task; give the volume a fixed name, or label it netd.scope=node",
         mount.name, spec.name
     ))
 }
@@ -245,7 +245,7 @@ fn of_devices(state: &State, service: &Service) -> Option<String> {
     let mut nodes = state
         .all::<Node>()
         .filter(|it| meets(it, &spec.task.placement.constraints));
-    nodes.nth(1).map(|_| format!("volume {} is {} of the node that gets the first task of {}: if one has its data, name that in a constraint", mount.name, mount.options["device"], spec.name))
+    nodes.nth(1).map(|_| format!("volume {} is {} of the node that gets the first task of {}: any node may get the task; if a node already has the data, add the constraint node.hostname==NODE", mount.name, mount.options["device"], spec.name))
 }
 
 fn of_owners(state: &State, service: &Service) -> Vec<String> {
@@ -254,7 +254,7 @@ fn of_owners(state: &State, service: &Service) -> Vec<String> {
         let owner = state.get::<Node>(state.volume_owner(&claim.name)?)?;
         (claim.writes && !meets(owner, constraints)).then(|| {
             let (volume, owner) = (&claim.name, &owner.description.hostname);
-            format!("volume {volume} is on {owner}, which the constraints of {name} exclude, and so it moves: see `netctl volume ls`")
+            format!("volume {volume} is on {owner}, which the constraints of {name} exclude, so the volume moves to another node; follow the move with `netctl volume ls`")
         })
     };
     claim::of_all_slots(service)
@@ -271,7 +271,7 @@ fn of_writers(state: &State, spec: &ServiceSpec, together: &[ServiceSpec]) -> Ve
     let rivals = rivals(state, spec).filter(|rival| is_other(rival.service));
     let texts = rivals.map(|rival| {
         format!(
-            "services {name} and {} both write volume {}: remove one of them, or label the volume {label}={many} if that is meant",
+            "services {name} and {} both write volume {}: two writers can damage the data; remove one of the services, or label the volume {label}={many} if both are meant to write",
             rival.service.spec.name, rival.volume
         )
     });
@@ -346,10 +346,10 @@ fn of_scale(state: &State, before: Option<&Service>, service: &Service) -> Vec<S
         .unwrap_or_default();
     let spread = unclaimed(service).into_iter().filter_map(|volume| match state.volume_owner(&volume) {
         Some(owner) => Some(format!(
-            "the data of volume {volume} is on {}, for one task: further tasks of {name} start on other copies, or write beside it",
+            "the data of volume {volume} is on {}, for one task: further tasks of {name} start on other copies without this data, or write the same files at once, which can lose data; unless each node may have its own copy, go back to one task, as with `netctl service scale {name}=1`",
             state.node_name(owner)
         )),
-        None => was_claimed.contains(&volume).then(|| format!("several tasks of {name} get volume {volume}, which was for one")),
+        None => was_claimed.contains(&volume).then(|| format!("several tasks of {name} get volume {volume}, which was for one task: tasks on different nodes get separate copies, and tasks on one node write the same files, which can lose data; unless this is meant, go back to one task, as with `netctl service scale {name}=1`")),
     });
     let mut gathered = &before.map(unclaimed).unwrap_or_default() & &names(service);
     for device in claim::first(service).iter().filter(|it| it.is_device) {
@@ -386,7 +386,7 @@ fn of_order(state: &State, before: &Service, service: &Service) -> Vec<String> {
         && !paths.is_empty()
     {
         warnings.push(format!(
-            "new tasks of {name} start with empty volumes at {paths}: mount one with {{{{.Task.Slot}}}} in its name, or label the service netd.scope=node"
+            "new tasks of {name} start with empty volumes at {paths}: replicas do not keep unnamed volumes; to keep the files, mount a volume with {{{{.Task.Slot}}}} in its name, or if they hold no data, label the service netd.scope=node"
         ));
     }
     if spec.mode.is_job()
@@ -394,7 +394,7 @@ fn of_order(state: &State, before: &Service, service: &Service) -> Vec<String> {
         && !paths.is_empty()
         && ScopeLabel::of(&spec.labels).is_none()
     {
-        warnings.push(format!("each task of job {name} starts with empty volumes at {paths}: mount a named one, or label the job netd.scope=node"));
+        warnings.push(format!("each task of job {name} starts with empty volumes at {paths}: a job does not keep unnamed volumes; to keep the files, mount a named volume, or if the job stores nothing there, label the job netd.scope=node"));
     }
     if spec.update.order != UpdateOrder::StartFirst || before.spec.task == spec.task {
         return warnings;
@@ -402,10 +402,10 @@ fn of_order(state: &State, before: &Service, service: &Service) -> Vec<String> {
     let overlaps = spec.mode == Mode::Replicated { replicas: 1 } && !has_one_writer(service);
     if gets_unnamed || spec.mode == Mode::Global && has_one_writer(service) {
         warnings.push(format!(
-            "{name} is updated stop-first, for its volumes at {paths}: label it netd.scope=node if they hold no data"
+            "{name} is updated stop-first, for its volumes at {paths}: two tasks must not write them at once; if the volumes hold no data, label the service netd.scope=node"
         ));
     } else if let Some(path) = data_paths(spec).next().filter(|_| overlaps) {
-        warnings.push(format!("the old and the new task of {name} both write {path}, since its updates are start-first"));
+        warnings.push(format!("the old and the new task of {name} both write {path}, since its updates are start-first: two writers can damage the data; use --update-order stop-first"));
     }
     warnings
 }
