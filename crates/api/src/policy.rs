@@ -157,7 +157,7 @@ pub fn change_rules(
     warnings.extend(is_blank(added).then(|| format!("an empty rule adds nothing to {label}")));
     warnings.extend(missing.iter().map(|it| {
         if stated.is_none() && added.is_empty() {
-            format!("{label} has no rule {it}: without that label, all is allowed")
+            format!("{label} has no rule {it}: the label is not set, so all traffic is allowed")
         } else {
             format!("{label} has no rule {it}, and keeps: {}", rules.join(", "))
         }

@@ -19,12 +19,14 @@ pub enum RepositoryError {
         "the credentials for SFTP are a private key without a passphrase, and the server's lines of known_hosts"
     )]
     SshKey,
-    #[error("restic is not installed: each node needs it, as by `apt install restic`")]
+    #[error(
+        "restic is not installed: each node needs restic for backups; run `apt install restic`"
+    )]
     NotInstalled,
     #[error("the password does not open the repository {0}")]
     WrongPassword(String),
     #[error(
-        "{0} has no repository: check that location, and that all nodes have mounted a directory. If the backups are lost, name a new location"
+        "{0} has no repository: check the location, and if it is a directory, that all nodes have mounted it; if the backups are lost, name a new location with `netctl backup enable --repository`"
     )]
     Missing(String),
     #[error(
@@ -43,7 +45,7 @@ pub enum RepositoryError {
     #[error("restic's answer is not understood")]
     Answer(#[from] serde_json::Error),
     #[error(
-        "backup {0} does not have the files that it was made of: pick another one from `netctl backup ls`"
+        "backup {0} does not have the files that it was made of: pick another backup from `netctl backup ls`"
     )]
     Incomplete(String),
     #[error("run restic")]

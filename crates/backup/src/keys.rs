@@ -29,7 +29,7 @@ impl Repository {
             .map(|key| key.id)
             .ok_or_else(|| RepositoryError::Restic {
                 command: "key".to_owned(),
-                output: "it has named no key as the current one".to_owned(),
+                output: "restic has named no key as the current key".to_owned(),
             })
     }
 

@@ -239,7 +239,7 @@ impl Repository {
         if snapshot.id.is_empty() {
             return Err(RepositoryError::Restic {
                 command: "backup".to_owned(),
-                output: "it has named no snapshot".to_owned(),
+                output: "restic has named no snapshot".to_owned(),
             });
         }
         Ok(snapshot)

@@ -123,14 +123,15 @@ fn contested_volumes(agent: &Handle) -> Vec<Finding> {
         });
         if let Some(service) = services.next() {
             let message = format!(
-                "it may have newer files of {} than the volumes in the backup",
+                "this volume may have newer files of {} than the volumes in the backup",
                 service.spec.name
             );
             return Some(failed(
                 "volume",
                 &volume.name,
                 message,
-                "mount it by its name, or remove it".to_owned(),
+                "to use these files, mount the volume by its name; otherwise remove the volume"
+                    .to_owned(),
             ));
         }
         let (name, other) = (
@@ -138,7 +139,7 @@ fn contested_volumes(agent: &Handle) -> Vec<Finding> {
             state.get::<control::Node>(volume.contender?.node)?,
         );
         let message = format!(
-            "{} has another copy than the owner {}, which may be newer",
+            "{} has another copy than the owner {}: netd cannot tell which of the two copies is newer",
             other.description.hostname,
             state.node_name(volume.owner?)
         );
@@ -146,7 +147,7 @@ fn contested_volumes(agent: &Handle) -> Vec<Finding> {
             "volume",
             name,
             message,
-            format!("pick one with `netctl volume recover {name} NODE`"),
+            format!("compare the copies, and pick one with `netctl volume recover {name} NODE`"),
         ))
     };
     state

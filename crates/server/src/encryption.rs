@@ -82,7 +82,8 @@ pub(super) fn check(agent: &Handle) -> Vec<Finding> {
     };
     let mut findings = Vec::new();
     if !encryption.problem.is_empty() {
-        let advice = "packets of encrypted networks are dropped until then".to_owned();
+        let advice =
+            "correct this fault: until then, packets of encrypted networks are dropped".to_owned();
         findings.push(finding("", Verdict::Fail, encryption.problem, advice));
     }
     for node in &encryption.without_key {

@@ -98,14 +98,18 @@ pub(crate) async fn remove(
             .is_ok_and(|it| !it.is_present())
         && let Some(loss) = node::removal_warnings(agent, &before, name).pop()
     {
-        return Err(Refusal::Busy(format!("{loss}, or use --force")));
+        return Err(Refusal::Busy(format!(
+            "{loss}; to remove the node anyway, use --force"
+        )));
     }
     if resource == Resource::Node
         && let Some(loss) = node::vacate(agent, &manager, name, Removal::Down)
             .await
             .pop()
     {
-        return Err(Refusal::Busy(format!("{loss}, or use --force")));
+        return Err(Refusal::Busy(format!(
+            "{loss}; to remove the node anyway, use --force"
+        )));
     }
     let removing = manager.command(|draft| match resource {
         Resource::Node => take::<control::Node>(draft, name, |draft, id| {

@@ -74,7 +74,7 @@ async fn scrape(api: &dyn NodeApi) -> Result<Response, ClientError> {
 async fn targets(api: &dyn NodeApi, port: Option<u16>) -> Result<Response, ClientError> {
     let missing = || {
         Refusal::Busy(format!(
-            "this node has no {SETTING}, whose port the targets need"
+            "the targets cannot be listed: they use the port of {SETTING}, and this node has no {SETTING}; set it in /etc/netd/netd.toml"
         ))
     };
     let (nodes, port) = (api.nodes().await?, port.ok_or_else(missing)?);

@@ -98,7 +98,7 @@ fn findings(state: &State) -> Vec<Finding> {
     let unable = unable.filter(|_| is_automatic || plain.is_some());
     let unable = unable.map(|(node, reason)| {
         let message = format!("it cannot encrypt: {reason}");
-        let advice = "correct that before the cluster encrypts all networks, as it does for a node with a public address";
+        let advice = "correct the cause: the cluster starts to encrypt all networks when a node with a public address joins";
         finding(&node.description.hostname, Verdict::Warn, message, advice)
     });
     plain.clone().into_iter().chain(unable).collect()

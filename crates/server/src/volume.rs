@@ -102,7 +102,7 @@ pub(crate) async fn check(agent: &ThisNode, name: &str) -> Result<Accepted, Refu
             .filter(|it| it.owner.is_empty() && !it.services.is_empty() && !it.is_on_device);
         warnings.extend(unowned.map(|it| {
             let services = it.services.join(", ");
-            format!("each node with a task of {services} has a volume {name} of its own: this is that of this node; see --node")
+            format!("each node with a task of {services} has a volume {name} of its own: this command uses the copy of this node; choose another copy with --node")
         }));
     }
     let id = name.to_owned();
@@ -140,7 +140,7 @@ pub(crate) async fn check_copies(
         let claim = claims.of(agent, index, name).unwrap_or_default();
         if claim.is_returning && by == Use::Container {
             return Err(Refusal::Busy(format!(
-                "volume {name} is returning to the swarm: wait for `netctl migrate back`, or repeat that"
+                "volume {name} is returning to the swarm: `netctl migrate back` has not finished; wait for the command, or repeat it if it was interrupted"
             )));
         }
         if own
@@ -157,7 +157,7 @@ pub(crate) async fn check_copies(
         match (&claims, own) {
             _ if claim.is_awaited && by == Use::Container => {
                 return Err(Refusal::Busy(format!(
-                    "a task waits for a node, and will get volume {name} there: fill it with `netctl volume import` on a manager, or scale its service to 0 first"
+                    "a task waits for a node, and will get volume {name} there: fill the volume with `netctl volume import` on a manager, or scale the task's service to 0 first"
                 )));
             }
             (_, own)
@@ -165,17 +165,17 @@ pub(crate) async fn check_copies(
                     && own.as_ref().is_none_or(|it| it.settings.options.is_empty()) =>
             {
                 return Err(Refusal::Busy(format!(
-                    "the data of volume {name} is on a device that this node has not mounted under that name: state its options, {remedy}"
+                    "the data of volume {name} is on a device that this node has not mounted under that name: state the volume's options in the mount, {remedy}"
                 )));
             }
             (Claims::Unknown, None) if store.has_moved_away(name) => {
                 let text = format!(
-                    "volume {name} has moved to another node, and no manager says where: try again, {remedy}"
+                    "volume {name} has moved to another node, and no manager answers to say where: try again, {remedy}"
                 );
                 return Err(Refusal::Busy(text));
             }
             (Claims::Unknown, None) => {
-                warnings.push(format!("volume {name} is new on this node, and no manager says whether another one has its data"));
+                warnings.push(format!("volume {name} is new on this node, and no manager says whether another node has its data; check the managers with `netctl status`"));
             }
             (Claims::Unknown, Some(_)) if !is_owned(name) => {
                 warnings.push(format!(
@@ -183,7 +183,7 @@ pub(crate) async fn check_copies(
                 ));
             }
             (_, Some(_)) if is_elsewhere && claim.services.is_empty() => {
-                warnings.push(format!("the data of the last service with a volume {name} is on {owner}: this is another copy"));
+                warnings.push(format!("the data of the last service with a volume {name} is on {owner}: this node has another copy, which may lack that data"));
             }
             // The assignment is empty after a restart, until managers answer.
             (_, Some(_)) if node.is_none() && store.marker(name).is_some() => {}
@@ -224,7 +224,7 @@ async fn check_unmoved(agent: &ThisNode, mut names: Vec<String>) -> Result<(), R
         && let Some(name) = unmoved.first()
     {
         return Err(Refusal::Busy(format!(
-            "volume {name} has not moved from dockerd: bring its files with `netctl volume import --node`, or create an empty one with the label netd.scope=node"
+            "volume {name} has not moved from dockerd: the container would get an empty volume; bring the files with `netctl volume import --node`, or create an empty volume with the label netd.scope=node"
         )));
     }
     Ok(())
@@ -248,7 +248,7 @@ pub(crate) fn inner_volumes(stated: &ContainerSpec, created: &ContainerSpec) -> 
             .as_ref()
             .filter(|_| outer.kind == MountKind::Volume && outer.target != *path)?;
         Some(format!(
-            "the image declares a volume at {path}, whose files are no part of volume {name} or of its backups: mount one at that path"
+            "the image declares a volume at {path}, whose files are no part of volume {name} or of its backups: mount a named volume at {path}"
         ))
     };
     unnamed.filter_map(warning).collect()
@@ -272,7 +272,7 @@ pub(crate) fn second_writer(agent: &Handle, name: &str) -> Option<String> {
         .labels;
     (!control::command::has_many_writers(&labels)).then(|| {
         format!(
-            "service {service} writes volume {name}, too: mount it read-only, or stop the service"
+            "service {service} writes volume {name}, too: two writers can damage the data; mount the volume read-only, or stop the service"
         )
     })
 }
@@ -444,7 +444,7 @@ pub(crate) async fn check_restart(agent: &ThisNode, name: &str) -> Result<(), Re
         .any(|it| it.name == name && !it.users.is_empty());
     if is_used && matches!(claims(agent, vec![name.to_owned()]).await, Claims::Unknown) {
         return Err(Refusal::Busy(format!(
-            "no manager answers, so the tasks of volume {name} would not start again after an import"
+            "no manager answers, so the tasks of volume {name} would not start again after an import; check the managers with `netctl status`"
         )));
     }
     Ok(())

@@ -31,7 +31,9 @@ impl Grant {
             Self::Role(_) | Self::NodeWithTask if self.role() >= needed => return Ok(()),
             Self::Role(_) | Self::NodeWithTask => {
                 let (needed, own) = (needed.as_str(), self.role().as_str());
-                format!("{operation} needs the role {needed}, and this client has the role {own}")
+                format!(
+                    "this request needs the role {needed}, and this client has the role {own} (API operation {operation}); use a token or certificate with the role {needed}"
+                )
             }
         };
         Err(refusal(StatusCode::FORBIDDEN, message))

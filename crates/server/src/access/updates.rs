@@ -67,8 +67,7 @@ pub(super) async fn stack(
         ..StackStep::default()
     };
     if *step != last {
-        let message =
-            "apply_stack needs the role admin: the role operate may only roll a stack back";
+        let message = "a deploy needs the role admin: the role operate may only roll a stack back; use a token or certificate with the role admin";
         return Err(refusal(StatusCode::FORBIDDEN, message.to_owned()));
     }
     api.apply_stack(name, &last).await

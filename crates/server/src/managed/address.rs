@@ -54,7 +54,7 @@ pub(crate) fn faults(agent: &Handle) -> Vec<(IpAddr, String)> {
             )
             .notes;
             [
-                vec!["no node that this one hears holds it".to_owned()],
+                vec!["none of the nodes that this node reaches holds the address".to_owned()],
                 notes,
             ]
             .concat()
@@ -86,7 +86,7 @@ pub(crate) fn container_warning(agent: &Handle, spec: &api::ContainerSpec) -> Op
         it.exclusion.is_none() && Claims::of(agent, **address).has_several_nodes()
     })?;
     Some(format!(
-        "address {address} reaches this container only while it is on this node, which a drain or a restart of netd may end, and on no port that it forwards to a service: use a service, or an address with a --constraint"
+        "address {address} reaches this container only while it is on this node, and not on ports that the address forwards to a service: a drain or a restart of netd may move the address to another node; use a service, or create the address with --constraint"
     ))
 }
 
@@ -113,7 +113,7 @@ pub(crate) async fn create(
         match creation {
             Creation::Done(address) => Ok(*address),
             Creation::Undone { owner, .. } => Err(Refusal::InUse(format!(
-                "address {} is in use by {owner}: choose a free one",
+                "address {} is in use by {owner}: choose a free address",
                 spec.address
             ))),
         }
@@ -400,7 +400,7 @@ fn resets(state: &State) -> Option<String> {
     );
     (!names.is_empty()).then(|| {
         format!(
-            "some open connections to {} may be reset: the new holder picks their tasks again",
+            "some open connections to {} may be reset: the node that now holds the address may send them to other tasks",
             names.join(", ")
         )
     })

@@ -60,7 +60,7 @@ pub(crate) async fn enable(agent: &ThisNode, spec: &BackupSpec) -> Result<Backup
         let is_new = known.is_some_and(|known| known.settings.password != settings.password);
         if !is_new || !state.has_format_10() {
             return Err(Refusal::Unusable(
-                "--change-password needs another --password-secret for the present location, and 0.11.0 on all nodes".to_owned(),
+                "the password is not changed: --change-password needs another --password-secret than the present one, the present --repository, and 0.11.0 on all nodes".to_owned(),
             ));
         }
         let mut session = BackupSession::new(agent, state.clone(), Activity::default())?;

@@ -146,7 +146,7 @@ pub(super) async fn restore_with(
     )
     .join(", ");
     if !tokens.is_empty() {
-        warnings.push(format!("no API token is restored, since it may have been revoked after the backup: create those that are still needed again ({tokens})"));
+        warnings.push(format!("no API token is restored: a token may have been revoked after the backup; create the tokens that are still needed again with `netctl token create` ({tokens})"));
     }
     let restoring = cluster::RestoreRequest {
         source,
@@ -206,7 +206,7 @@ pub(crate) async fn rotate_unlock_key(agent: &ThisNode) -> Result<UnlockKey, Ref
 pub(crate) async fn leave(agent: &Handle) -> Result<Reference, Refusal> {
     let refuse = |mut losses: Vec<String>| {
         losses.pop().map_or(Ok(()), |it| {
-            Err(Refusal::Busy(format!("{it}, or use --force")))
+            Err(Refusal::Busy(format!("{it}; to leave anyway, use --force")))
         })
     };
     refuse(own_losses(agent))?;

@@ -86,7 +86,7 @@ where
 pub(crate) async fn unreached(agent: &ThisNode, state: &State) -> Option<String> {
     let nodes = silent_nodes(agent, state).await;
     (!nodes.is_empty()).then(|| {
-        format!("nodes that do not answer may keep the earlier ports and restrictions: {nodes}; if this takes access away from tasks there, the other nodes take these out of their services within about 10 s, even for allowed clients; containers and the addresses of tasks stay reachable")
+        format!("nodes that do not answer may keep the earlier ports and restrictions: {nodes}; if this change restricts a service, the other nodes stop sending any clients to its tasks on these nodes within about 10 s, but containers and the addresses of tasks stay reachable; see `netctl node ls`")
     })
 }
 

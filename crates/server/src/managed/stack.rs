@@ -250,7 +250,7 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<StackReport, 
     if !rest.failures.is_empty() {
         let reasons = rest.failures.join("; ");
         return Err(Refusal::InUse(format!(
-            "stack {name} is removed but for objects that others use: {reasons}"
+            "stack {name} is removed, except for objects that are still in use: {reasons}"
         )));
     }
     report.changes.extend(rest.changes);

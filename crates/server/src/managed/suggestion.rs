@@ -196,7 +196,7 @@ fn add_rules(
                 ..
             } = denial;
             if client.starts_with('#') && client != NODE && protocol != "icmp" {
-                gaps.push(format!("a client of port {} is gone, and its name unknown: add its rule if it returns, and set `enforce` yourself", denial.port));
+                gaps.push(format!("a client of port {} is gone, and its name is unknown: add a rule for the client if it returns, and set netd.policy=enforce yourself", denial.port));
             } else {
                 suggestion.warnings.push(format!(
                     "{protocol} from {client} to {server} has got no rule of its own"
@@ -222,10 +222,10 @@ fn add_rules(
     let earlier = some_of(is_recent.into_keys().collect());
     let earlier = earlier.map(|it| {
         format!(
-            "{name} has had {it} only before the observed time: remove those that you have revoked"
+            "{name} has had {it} only before the observed time: remove the suggested rules for any access that you have revoked"
         )
     });
-    let replaced = some_of(replaced).map(|it| format!("{name} gets names in place of {it}, which pass only after a look-up: add those that it dials by address"));
+    let replaced = some_of(replaced).map(|it| format!("{name} gets names in place of {it}: a rule for a name allows an address only after a DNS query; add the addresses that {name} dials without DNS"));
     suggestion
         .warnings
         .extend(earlier.into_iter().chain(replaced));
@@ -237,7 +237,7 @@ fn add_rules(
                 .is_some_and(|it| it.parse::<IpAddr>().is_ok())
     }) {
         suggestion.warnings.push(format!(
-            "{} gets rules with addresses, which miss a name that gets another, and a node that joins",
+            "{} gets rules with addresses: such a rule does not follow a server to a new address, or cover a node that joins later; use names or prefixes where you can",
             spec.name
         ));
     }
@@ -296,7 +296,7 @@ fn jobs_without_rule(state: &State, spec: &ServiceSpec, rules: &str) -> Option<S
         Vec::from_iter(jobs.map(|it| it.name.as_str()).filter(|it| !is_named(it))).join(", ");
     (!names.is_empty()).then(|| {
         format!(
-            "no rule of {} names the jobs {names}: run those that need it during the audit",
+            "no rule of {} names the jobs {names}: if a job needs this service, run the job during the audit",
             spec.name
         )
     })

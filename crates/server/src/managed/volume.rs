@@ -154,7 +154,7 @@ pub(super) fn ownership(
         .is_none_or(|it| it.status.state == NodeState::Down);
     let lost = volume.arrival.filter(|_| is_down && !volume.has_failed_here()).map(|it| {
         let from = state.node_name(it.from);
-        format!("it has gone down right after the move, and may have written: if it is off, recover from {name}.old-… on {from}")
+        format!("the owner has gone down right after the move, and may have newer data: if the owner is off, recover from {name}.old-… on {from}, which lacks all writes since the move")
     });
     let moving = moving.or_else(|| {
         volume
@@ -273,7 +273,7 @@ pub(super) fn held_back(state: &State, task: Id) -> Option<String> {
             None => "see `netctl volume move`",
         };
         Some(format!(
-            "volume {} keeps it on a node that its constraints exclude: {reason}",
+            "volume {} keeps the task on a node that its constraints exclude: {reason}",
             it.name
         ))
     })
@@ -341,14 +341,14 @@ async fn check_recovery(
     let there = state.node_name(node);
     match (has_files(node).await?, empty, owner) {
         (true, true, _) => Err(Refusal::Unusable(format!(
-            "node {there} has a volume {name}: leave --empty out to use it, or remove it first"
+            "node {there} has a volume {name}: omit --empty to use its files, or first delete them with `netctl volume rm --node {there} {name}`"
         ))),
         (false, false, _) => Err(Refusal::Unusable(format!(
             "node {there} has no files of volume {name}: import a backup there first, or use --empty"
         ))),
         (false, true, Some(owner)) if has_files(owner.id).await.unwrap_or(true) => {
             Err(Refusal::Busy(format!(
-                "volume {name} has files on {}, which is up, and none on {there}: see `netctl volume move`, or remove them first",
+                "volume {name} has files on {}, which is up, and none on {there}: a recovery would start without the files; run `netctl volume move {name} {there}`",
                 owner.description.hostname
             )))
         }
@@ -458,7 +458,9 @@ pub(crate) async fn import(
         .named::<Volume>(name)
         .filter(|volume| volume.owner == Some(node));
     if before.is_some_and(|volume| volume.moving.is_some()) {
-        return Err(Refusal::Busy(format!("volume {name} is moving")));
+        return Err(Refusal::Busy(format!(
+            "volume {name} is moving to another node: wait until `netctl volume ls` shows the end of the move"
+        )));
     }
     let imported = client(agent, node).import_volume(name, archive).await;
     let imported = imported.map_err(refused(&state, node))?;

@@ -189,11 +189,11 @@ impl Claims {
             .find(|it| it.1.terms() != offer.terms())?;
         Some(if its.clients == offer.clients {
             format!(
-                "only one of {first} and {other} has an address_hook: give it to both, or the address a --constraint"
+                "only one of {first} and {other} has an address_hook: set address_hook on both nodes, or create the address with a --constraint that excludes one node"
             )
         } else {
             format!(
-                "{first} and {other} admit different clients by ingress_from, so neither follows the other: give them one list, or the address a --constraint"
+                "{first} and {other} admit different clients by ingress_from, so neither node takes the address over from the other: give both nodes the same list, or create the address with a --constraint that excludes one node"
             )
         })
     }
@@ -239,7 +239,7 @@ impl Claims {
         let faults = self.faults(true);
         if !faults.is_empty() {
             return Err(Refusal::Busy(format!(
-                "address {} stays, but has a holder with a fault: {}",
+                "address {} stays, but clients may not reach it, since the node that holds it has a fault: {}",
                 address.address,
                 faults.join("; ")
             )));

@@ -65,13 +65,13 @@ pub(in crate::managed) fn losses_without(agent: &Handle, node: &str) -> Vec<Stri
             && claims.alive.iter().all(|it| it.1.stance != Stance::Standby)
         {
             losses.push(format!(
-                "no other node can hold address {address}: make one eligible"
+                "no other node can hold address {address}: see the reasons in `netctl address ls --no-trunc`"
             ));
         }
         let may_hold = claims.lost_holders().any(|it| it == node)
             || claims.stranger().is_some() && claims.alive.iter().all(|it| it.0 != node);
         if may_hold && claims.holders().next().is_none() {
-            losses.push(format!("{node} may still answer for address {address}, with its present ports and restrictions: power it off or run `netd cleanup` there, so that another node takes that"));
+            losses.push(format!("{node} may still answer for address {address}, with its present ports and restrictions: power the node off or run `netd cleanup` there, so that another node takes the address"));
         }
     }
     losses

@@ -155,11 +155,11 @@ impl Choice<'_> {
         let snapshot = snapshot.map_err(|reason: NoChoice| {
             Refusal::Unusable(match (request.recover, is_required) {
                 (true, _) => format!(
-                    "{reason}: `netctl volume recover {name} NODE --empty` gives its data up"
+                    "{reason}; to give the data up and start empty, run `netctl volume recover {name} NODE --empty`"
                 ),
                 (false, true) => format!("{reason}: see `netctl backup ls` and --snapshot"),
                 (false, false) => format!(
-                    "{reason}, which is written beside the named files: --only restores those alone"
+                    "{reason}, which is written beside the named files; to restore only the named files, use --only"
                 ),
             })
         })?;
@@ -183,14 +183,14 @@ fn check_target(state: &State, name: &str, request: &VolumeRestore) -> Result<()
             .is_some_and(|from| from.starts_with('('))
     {
         return Err(Refusal::Unusable(
-            "the state and the images are no volume: see `netctl cluster restore`".to_owned(),
+            "the cluster's state and its images cannot be restored as a volume: see `netctl cluster restore`".to_owned(),
         ));
     }
     if request.new_name.is_none()
         && Subject::named(state, name).is_some_and(|subject| subject.is_on_device(state))
     {
         return Err(Refusal::Unusable(format!(
-            "volume {name} is on a device, whose files no restore replaces: `netctl backup restore {name} --as NAME` fetches its backup, and `netctl volume recover {name} NODE --empty` uses the device of that node"
+            "volume {name} is on a device, whose files no restore replaces; fetch its backup with `netctl backup restore {name} --as NAME`, or use the device of another node with `netctl volume recover {name} NODE --empty`"
         )));
     }
     Ok(())
@@ -208,7 +208,7 @@ fn check_choice(
         .max_by_key(|it| it.time);
     match with_data.filter(|_| newest.bytes == 0 && at.is_none()) {
         Some(it) => Err(Refusal::Unusable(format!(
-            "the newest backup of {} is empty, and {} of {} is not: choose with --at, or with --snapshot of `backup restore`",
+            "the newest backup of {} is empty, and backup {} of {} is not: choose a backup with --at, or with `netctl backup restore --snapshot`",
             it.name, it.id, it.time
         ))),
         None => Ok(()),
@@ -218,14 +218,14 @@ fn check_choice(
 pub(super) fn check_loadable(state: &State, name: &str) -> Result<(), Refusal> {
     if name.contains('@') {
         return Err(Refusal::Unusable(format!(
-            "netd loads dumps only into volumes with an owner: fetch that of {name} as a file with `netctl backup restore {name} --dump --as NAME`"
+            "netd loads dumps only into volumes with an owner: fetch the dump of {name} as a file with `netctl backup restore {name} --dump --as NAME`"
         )));
     }
     if let Some(reason) =
         Subject::named(state, name).and_then(|subject| subject.dump_obstacle(state))
     {
         return Err(Refusal::Unusable(format!(
-            "that backup of {name} is a dump, and by now {reason}: undo that, or fetch it as a file with `netctl backup restore {name} --dump --as NAME`"
+            "that backup of {name} is a dump, which netd can no longer load: {reason}; undo this change, or fetch the dump as a file with `netctl backup restore {name} --dump --as NAME`"
         )));
     }
     let has_tasks = |service: &String| {
@@ -242,7 +242,7 @@ pub(super) fn check_loadable(state: &State, name: &str) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(Refusal::Unusable(format!(
-        "that backup of {name} is a dump, which a task has to load: its service needs a replica and the label {}; `netctl backup restore {name} --dump --as NAME` fetches it as a file, and `netctl volume recover {name} NODE --empty` gives a lost volume up",
+        "that backup of {name} is a dump, which a task has to load: its service needs a replica and the label {}; add both, or fetch the dump as a file with `netctl backup restore {name} --dump --as NAME` (to give a lost volume up, run `netctl volume recover {name} NODE --empty`)",
         backups::LOAD
     )))
 }

@@ -230,7 +230,7 @@ fn check_name(state: &State, node: Id) -> Result<(), Refusal> {
     let mut all = state.all::<Node>();
     match all.find(|other| other.id != node && other.description.hostname == host) {
         Some(earlier) => Err(failed(format!(
-            "two nodes are named {host}: run `netctl node recover {host}` if the new one lacks its files, and then `netctl node rm {}`",
+            "two nodes are named {host}: if the new node lacks the files of the old node, run `netctl node recover {host}`; then remove the old node with `netctl node rm {}`",
             earlier.id
         ))),
         None => Ok(()),
@@ -239,7 +239,7 @@ fn check_name(state: &State, node: Id) -> Result<(), Refusal> {
 
 /// New backups share data with the damaged ones, and an old one may be the last that can be restored.
 fn check_undamaged(session: &BackupSession) -> Result<(), Refusal> {
-    let text = "the repository is damaged, so new backups may not restore and old ones are kept: repair it and run `netctl backup check`, or name a new one";
+    let text = "the repository is damaged, so new backups may not restore and old backups are not pruned: repair the repository with restic and run `netctl backup check`, or name a new repository";
     session
         .backups
         .check

@@ -91,7 +91,7 @@ async fn run(
         .ask(node, BackupStep::Load(name.clone(), command))
         .await;
     let error = result.err().map(|it| {
-        format!("volume {name} is incomplete, so {REPEAT}; any earlier files are kept as {name}.old-…: {it}")
+        format!("volume {name} is incomplete: {it}; {REPEAT} (any earlier files are kept as {name}.old-…)")
     });
     let end = |it: &mut BackupRecord, now| {
         // Otherwise another restore has begun.
@@ -135,7 +135,7 @@ pub(super) async fn wait(session: &BackupSession, name: &str) -> Result<(), Refu
             LoadState::Incomplete => return Err(failed(record.error)),
             LoadState::Due if start.elapsed() > START_TIMEOUT => {
                 return Err(failed(format!(
-                    "the task of volume {name} has not started: it loads the dump once it does"
+                    "the task of volume {name} has not started: the dump is loaded as soon as the task runs; see `netctl backup status`"
                 )));
             }
             LoadState::Due => format!("waiting for the task of {name}"),

@@ -109,7 +109,7 @@ fn conflict(state: &State, (subject, holder): (Subject, Id)) -> String {
         format!("netctl volume recover {name}")
     };
     format!(
-        "node {holder} has files of {name}: to use those, run `netctl volume recover {name} {holder}`; to use the backup, run `{replacing}`"
+        "node {holder} has files of {name}: to use these files, run `netctl volume recover {name} {holder}`; to use the backup, run `{replacing}`"
     )
 }
 

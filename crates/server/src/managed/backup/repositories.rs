@@ -17,8 +17,7 @@ use crate::refusal::Refusal;
 
 /// Runs of restic at a time. Each spends half a second and 60 MB on the password.
 const PARALLEL: usize = 4;
-const MISSING: &str =
-    "the repository lacks the last backup: if it is a directory, all nodes need the same one";
+const MISSING: &str = "the repository lacks the last backup: if the repository is a directory, mount the same directory on all nodes";
 
 /// The path of the repository that gets the next backup of a subject.
 pub(super) fn path_of(state: &State, subject: Subject) -> String {
@@ -215,7 +214,7 @@ impl BackupSession {
     /// The key of a repository for the node that has its data. If it is not known to work, it is added first.
     pub(super) async fn node_key(&self, path: &str) -> Result<NodeKey, Refusal> {
         let seed = self.backups.key_seed.as_ref().ok_or_else(|| {
-            failed("workers get the keys for such a backup only in format 10: upgrade or remove all nodes of 0.10.0")
+            failed("a worker cannot get the key for this backup: the cluster still has nodes of 0.10.0; upgrade them with `netctl cluster upgrade`, or remove them")
         })?;
         // The record may be newer than this session.
         let state = self.manager.state();
@@ -281,7 +280,7 @@ impl BackupSession {
         }
         let results: Vec<_> = stream::iter(all).buffered(PARALLEL).collect().await;
         let result: Result<(), _> = results.into_iter().collect();
-        result.map_err(|error| failed(format!("{error}. Other repositories may have the new password already: keep both, and repeat the command")))
+        result.map_err(|error| failed(format!("{error}; other repositories may have the new password already, so keep both passwords, and repeat the command")))
     }
 }
 

@@ -39,7 +39,8 @@ pub(crate) async fn volumes(
         || is_for_one && request.volumes.len() != 1
     {
         return Err(Refusal::Unusable(
-            "name a volume; --as, --from and --snapshot take only one".to_owned(),
+            "name a volume to restore: --as, --from and --snapshot take exactly one volume"
+                .to_owned(),
         ));
     }
     Ok(as_feed(|activity| async move {
@@ -165,7 +166,7 @@ fn place(session: &BackupSession, request: &mut VolumeRestore) -> Result<Id, Ref
     if nodes.len() > 1 {
         let nodes = Vec::from_iter(nodes.iter().map(|node| state.node_name(*node))).join(" and ");
         return Err(Refusal::Busy(format!(
-            "a restore works on one node, that of its volumes, and this one names {nodes}: see `netctl backup status`"
+            "a restore works on one node, and these volumes are on {nodes}: restore the volumes of each node separately; `netctl backup status` shows their nodes"
         )));
     }
     Ok(nodes.pop().unwrap_or(this))
@@ -186,7 +187,9 @@ fn place_known(
     if volume
         .is_some_and(|volume| volume.moving.is_some() || volume.arrival.is_some() && node.is_some())
     {
-        return Err(Refusal::Busy(format!("volume {name} is moving")));
+        return Err(Refusal::Busy(format!(
+            "volume {name} is moving to another node: wait until `netctl volume ls` shows the end of the move"
+        )));
     }
     match node {
         Some(node) if !is_awaited => {
@@ -284,7 +287,7 @@ pub(super) fn warnings(
             .and_then(|record| record.last.as_ref())
             .is_some_and(|last| last.time > good(snapshot).time)
         {
-            all.push(format!("a recovery of {name} would take a later backup: once these files are right, run `netctl backup now {name}`"));
+            all.push(format!("a recovery of {name} would take a later backup than this one: once you have checked the restored files, run `netctl backup now {name}`"));
         }
         for service in volume
             .into_iter()

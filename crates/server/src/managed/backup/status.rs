@@ -15,8 +15,8 @@ use crate::refusal::Refusal;
 
 /// Time after its last backup for which `doctor` names a volume that is left out.
 const NEW_EXCLUSION: Duration = Duration::from_secs(30 * 24 * 3600);
-const UNFINISHED_LOAD: &str = "the restore of its dump has not ended: repeat it unless it still runs; if it has replaced no files, `netctl backup now` succeeds";
-const EXCLUDED_BY_NODE: &str = "it was removed, or created with netd.backup=false, which netd.backup=true on its service overrides";
+const UNFINISHED_LOAD: &str = "the restore of its dump has not ended, so the volume may be incomplete: repeat the restore unless it still runs (if the restore has replaced no files, `netctl backup now` succeeds)";
+const EXCLUDED_BY_NODE: &str = "the volume was removed, or created with netd.backup=false; if it still exists and needs backups, label its service netd.backup=true";
 
 pub(crate) async fn show(agent: &ThisNode) -> Result<BackupStatus, Refusal> {
     let state = agent.manager()?.latest().await?;
@@ -197,7 +197,7 @@ fn awaited(state: &State, subject: Subject, record: &BackupRecord) -> String {
         .into_iter()
         .find(|text| !text.is_empty());
     known.cloned().unwrap_or_else(|| match backups::new_place(state, &backups::lost_together(state, subject), None) {
-        Ok(_) => "it is restored when a node with the name of its own joins, or a minute after the last join".to_owned(),
+        Ok(_) => "it is restored when a node with the name of its former node joins, or a minute after the last node has joined".to_owned(),
         Err(reason) => format!("it waits for a node for its tasks: {reason}"),
     })
 }
@@ -246,7 +246,7 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
             Some(_) | None => finding(it.name, Verdict::Warn, last, format!("see `{first}`")),
         })
     };
-    let advice = "keep them in a local volume, or accept that with the label netd.backup=owned";
+    let advice = "to back the files up, keep them in a local volume; if they need no backup, set the label netd.backup=owned";
     let uncovered = status.spec.iter().flat_map(|_| backups::uncovered(state));
     let uncovered =
         uncovered.map(|it| finding(String::new(), Verdict::Warn, it, advice.to_owned()));

@@ -118,7 +118,7 @@ pub(super) async fn run(
         }
     }
     if images.len() > MAX_LISTED {
-        result = result.and(Err(failed(format!("standalone containers have more than {MAX_LISTED} images that no registry has: push some"))));
+        result = result.and(Err(failed(format!("standalone containers have more than {MAX_LISTED} images that no registry has: push some of the images with `netctl image push`"))));
     }
     let images = BTreeMap::from_iter(images.into_iter().take(MAX_LISTED));
     session

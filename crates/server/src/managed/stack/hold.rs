@@ -9,8 +9,11 @@ use crate::ThisNode;
 use crate::refusal::Refusal;
 
 pub(super) fn id(text: &str) -> Result<Id, Refusal> {
-    text.parse()
-        .map_err(|_| Refusal::Unusable(format!("{text:?} is no ID of a hold")))
+    text.parse().map_err(|_| {
+        Refusal::Unusable(format!(
+            "{text:?} is not the ID of a deploy's hold on a stack"
+        ))
+    })
 }
 
 pub(crate) async fn hold(

@@ -89,7 +89,9 @@ fn about<E: Display>(noun: &str, name: &str) -> impl FnOnce(E) -> Refusal {
 
 pub(super) fn check_name(name: &str) -> Result<(), Refusal> {
     if name.trim().is_empty() || name.contains(char::is_control) {
-        return Err(Refusal::Unusable(format!("{name:?} is no name of a stack")));
+        return Err(Refusal::Unusable(format!(
+            "{name:?} is not a valid name for a stack"
+        )));
     }
     Ok(())
 }
@@ -110,7 +112,7 @@ fn check(name: &str, step: &StackStep) -> Result<(), Refusal> {
     }
     if let Some(local) = stack.networks.iter().find(|it| it.local) {
         return Err(about("network", &local.name)(
-            "a stack has only networks of the cluster",
+            "a stack cannot have a local network: use an overlay network",
         ));
     }
     let mut named = step.services.iter().chain(&step.resolve).chain(&step.rerun);

@@ -113,8 +113,7 @@ pub(in crate::managed) async fn find(
         {
             let node = state.node_name(node);
             existing.other_options.push(format!(
-                "volume {name} exists on {node} with other options, which stay: give it another name, or stop its tasks and run \
-                 `netctl volume rm --node {node} {name}`"
+                "volume {name} exists on {node} with other options, which stay: give the volume another name, or stop its tasks and delete it with `netctl volume rm --node {node} {name}`"
             ));
         }
         // Every node may have been given a bind in advance, and only a task can tell what is in it.
