@@ -174,7 +174,7 @@ pub enum Cause {
     },
     /// A bind would show a directory without the files that are in a volume.
     #[error(
-        "{path} contains a directory that is a volume: mount that one, or use `--data-dirs node`"
+        "{path} contains a directory that is a volume: mount the inner directory, or use `--data-dirs node`"
     )]
     AboveVolume {
         /// The source.

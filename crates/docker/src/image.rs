@@ -338,7 +338,7 @@ fn failure(message: &str) -> Bytes {
 async fn import(engine: &Engine, parameters: &Parameters, archive: Body) -> Result<Response> {
     if parameters.get("fromSrc") != Some("-") {
         return Err(Error::unsupported(
-            "netd downloads no archives: curl URL | docker import - NAME",
+            "netd downloads no archives: use `curl URL | docker import - NAME`",
         ));
     }
     check_own_platform(parameters)?;
@@ -364,7 +364,7 @@ pub(crate) async fn distribution(
 }
 
 pub(crate) async fn search() -> Error {
-    Error::unsupported("netd does not search registries: their web pages do")
+    Error::unsupported("netd does not search registries: use the registry's web page")
 }
 
 #[cfg(test)]

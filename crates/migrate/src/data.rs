@@ -439,7 +439,7 @@ impl Located {
                 && spec::replicas(&service.spec).is_none_or(|it| it < 2);
             if is_single && chosen.intersection(&filled).count() > 1 {
                 let remedy = if is_known {
-                    "its users have separate copies, so give those different names"
+                    "its users have separate copies, so give the copies different names"
                 } else {
                     "run its tasks only on the node with the right copy"
                 };

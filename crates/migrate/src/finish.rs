@@ -250,7 +250,7 @@ fn check_end(
         remarks.add_about(
             Code::OnlyTasks,
             name,
-            format!("netd has no service {name}, and this would end its way back"),
+            format!("netd has no service {name}, and `finish` would end its way back to the swarm"),
         );
     }
     for service in services {
@@ -264,7 +264,7 @@ fn check_end(
                 Code::OnlyTasks,
                 &service.name,
                 format!(
-                    "{} lacks tasks in netd, and this would end its way back",
+                    "{} lacks tasks in netd, and `finish` would end its way back to the swarm",
                     service.name
                 ),
             );

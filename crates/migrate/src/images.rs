@@ -146,7 +146,7 @@ impl Migration {
         let mut remarks = Remarks::default();
         if found(self.netd.image(tag).await)?.is_some_and(|own| identity::of_netd(&own) != identity)
         {
-            remarks.add(Code::Images, format!("netd has another {tag}, for {}, and the next deploy would run that: give one of them another tag", user.name()));
+            remarks.add(Code::Images, format!("netd has another {tag}, for {}, and the next deploy would run netd's image: give one of the two images another tag", user.name()));
         }
         self.refuse(remarks).map(|()| false)
     }

@@ -282,11 +282,11 @@ fn later_events(group: &Group, survey: &Survey) -> Vec<String> {
         |it: &(&String, &Member)| group.phase == Phase::Moved && survey.service(&it.1.id).is_none();
     let lost = list(group.services.iter().filter(is_lost).map(|it| it.0));
     if !lost.is_empty() {
-        notes.push(format!("{lost} has been removed only from the swarm: netd runs it, it cannot return, and a deploy to the swarm would start a twin"));
+        notes.push(format!("{lost} has been removed only from the swarm: netd runs the service, which cannot return, and a deploy to the swarm would start it a second time"));
     }
     let revived = list(revived(group, survey).map(Object::name));
     if !revived.is_empty() {
-        notes.push(format!("something has started {revived} in the swarm again: point it at netd; `move` stops them, and copies none of its changes"));
+        notes.push(format!("something has started {revived} in the swarm again: `move` stops these services, and copies none of their changes; point the tool that deploys them at netd"));
     }
     notes
 }
@@ -333,7 +333,7 @@ impl Migration {
             .examine(&survey, &mut groups(&survey, &journal))
             .await?;
         if !journal.exists() {
-            plan.remarks.notes.insert("deploy nothing to netd before `netctl migrate prepare`: only then it keeps off the swarm's ports and volumes".to_owned());
+            plan.remarks.notes.insert("deploy nothing to netd before `netctl migrate prepare`: until then, netd may take the swarm's ports and volume names".to_owned());
         }
         for (machine, volume) in stray_volumes(&survey) {
             let fate = if volume.is_device() {
@@ -442,7 +442,7 @@ fn examine_service(
         && !spec::is_job(&service.spec)
         && (spec::gives_up(&service.spec) || spec::restarts_late(&service.spec))
     {
-        remarks.add_about(Code::Restarts, service.name(), "all services of its group start at once, and it stays down if it fails to reach one: let it restart without a limit, and within 30 s");
+        remarks.add_about(Code::Restarts, service.name(), "all services of its group start at once, and this service stays down if it fails to reach a server: give it a restart policy without a limit of attempts, and with a delay of at most 30 s");
     }
     for network in survey
         .networks_of(service)

@@ -227,16 +227,16 @@ pub enum VolumeError {
     Missing(String),
     /// A task states a file server, and the node has a directory or another device with that name.
     #[error(
-        "volume {0} of this node is not the device that the service states: there, export it if it has files, and remove it"
+        "volume {0} of this node is not the device that the service states: a volume of this name exists with other options; on this node, save any files with `netctl volume export`, and run `netctl volume rm {0}`"
     )]
     NoDevice(String),
     /// A release before 0.10.0 has started its task.
     #[error(
-        "the files of volume {0} are with a task from before the upgrade: run `netctl service update --force` first"
+        "the files of volume {0} are with a task from before the upgrade: replace the task first with `netctl service update --force SERVICE`"
     )]
     InTask(String),
     /// The restore of a dump has not ended.
-    #[error("volume {0} has not loaded its dump: unless that load still runs, repeat the restore, or delete {path}", path = .1.display())]
+    #[error("volume {0} has not loaded its dump, and may be incomplete: unless the load still runs, repeat the restore, or delete {path} to use the volume as it is", path = .1.display())]
     Unloaded(String, PathBuf),
     /// A copy would take the room that running tasks need.
     #[error("no space left for the copy: the disk of the volumes is almost full")]

@@ -224,7 +224,7 @@ impl<'a> Lowering<'a> {
         }
         self.reader.warn(
             &item.at,
-            "it keeps its place: --data-dirs gives it another one only with --force-data"
+            "the data keeps its place: --data-dirs changes the place of existing data only with --force-data"
                 .to_owned(),
         );
         None
@@ -428,7 +428,7 @@ impl<'a> Lowering<'a> {
         {
             return Err(self.refusal(
                 item,
-                "it has files, and so has its volume of an earlier deploy",
+                "the directory has files, and so has its volume of an earlier deploy",
             ));
         }
         if self.has_files(top) && !self.has_volume(top) {

@@ -111,7 +111,7 @@ impl Lowering<'_> {
                     self.warn_of_copies(&mount, source, (mode, task));
                 } else if !matches!(mode, Mode::Replicated { replicas: 0 | 1 } | Mode::Global) {
                     let text = format!(
-                        "the volume at {} has no name, so each new task starts with an empty one",
+                        "the volume at {} has no name, so each new task starts with an empty volume; to keep the files, name the volume",
                         mount.target
                     );
                     self.reader.warn(&item.at, text);

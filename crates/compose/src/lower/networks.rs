@@ -141,8 +141,7 @@ impl Lowering<'_> {
                 _ => false,
             };
             if restricts {
-                let reason =
-                    "an overlay network would be more open; use `internal` or 127.0.0.1 ports";
+                let reason = "an overlay network would be more open than this option allows; use `internal`, or publish ports on 127.0.0.1";
                 return Err(value.unsupported(key, reason));
             }
             self.ignore(value, key, "an overlay network has no such option");

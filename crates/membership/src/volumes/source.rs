@@ -66,8 +66,11 @@ async fn offer(
     };
     let allowed = context.until(request.volume, |it| it.is_some_and(is_allowed));
     let volume = timeout(LAG, allowed).await.ok().flatten();
-    let volume = volume.context("it knows of no such move")?;
-    ensure!(volume.owner == Some(context.node), "it is not the owner");
+    let volume = volume.context("the node knows of no such move")?;
+    ensure!(
+        volume.owner == Some(context.node),
+        "the node is not the owner of the volume"
+    );
     // An export or import holds the volume. Tasks still run before the first pass; before the last, their stop ends an export.
     let store = context.containers.volume_store();
     let is_under_way = || {

@@ -253,7 +253,7 @@ impl Pull {
         };
         ensure!(
             offer.allocated_bytes <= room,
-            "no space left on the target: the volume takes {} bytes, and {room} are free",
+            "no space left on the target node: the volume takes {} bytes, and {room} are free",
             offer.allocated_bytes
         );
         let settings = VolumeSettings {

@@ -64,7 +64,7 @@ impl Migration {
         }
         if group.has_taken && group.phase != Phase::Resuming {
             for (name, volume) in waiting_users(survey, group, all) {
-                remarks.add_about(Code::VolumeRival, name, format!("the swarm's {name} waits for volume {volume}, and would write beside {}, or start on an empty one: remove it", group.name()));
+                remarks.add_about(Code::VolumeRival, name, format!("the swarm's {name} waits for volume {volume}, and would write beside {}, or start on an empty volume: remove {name} from the swarm", group.name()));
             }
         }
         self.refuse(remarks)
@@ -141,7 +141,7 @@ fn check_changes(survey: &Survey, netd: &NetdState, group: &Group, remarks: &mut
     for (name, member) in &group.services {
         let Some(theirs) = survey.service(&member.id) else {
             if survey.own(name).is_some() {
-                remarks.add(Code::Removed, format!("{name} has been removed from the swarm, and cannot return: keep its stack in netd, or remove it there, too"));
+                remarks.add(Code::Removed, format!("{name} has been removed from the swarm, and cannot return: keep its stack in netd, or remove the service from netd, too"));
             }
             continue;
         };
@@ -447,7 +447,7 @@ fn unrecorded(survey: &Survey, group: &Group) -> impl Iterator<Item = Finding> {
             .map(|_| {
                 Finding::new(
                     Code::ForeignService,
-                    format!("netd has a service {name} that no move has created: remove it there"),
+                    format!("netd has a service {name} that no move has created: remove it from netd with `netctl service rm {name}`"),
                 )
             })
     })

@@ -231,7 +231,7 @@ pub(super) fn check_readers(
     if !covered.is_empty() {
         remarks.add(
             Code::Backups,
-            format!("netd's backups of {covered} would end: arrange others"),
+            format!("netd's backups of {covered} would end: set up backups in the swarm"),
         );
     }
 }
@@ -440,7 +440,7 @@ fn check_copies(
             return Err(Error::blocked(
                 Code::OtherVolume,
                 format!(
-                    "volume {} has not left dockerd, and netd has other files under its name: remove those",
+                    "volume {} has not left dockerd, and netd has other files under its name: save netd's files if you need them, and remove netd's volume",
                     volume.name
                 ),
             ));
@@ -454,7 +454,7 @@ fn check_copies(
             return Err(Error::blocked(
                 Code::OtherVolume,
                 format!(
-                    "dockerd's volume {} on {node} has other options than netd's, and so other files: save those, then remove it there, with the containers netd-migrate.* that have it",
+                    "dockerd's volume {} on {node} has other options than netd's, and so other files: save the files, then remove the volume from dockerd, with the containers netd-migrate.* that mount it",
                     volume.name
                 ),
             ));

@@ -224,7 +224,7 @@ fn examine_machine(machine: &Machine, groups: &[Group], remarks: &mut Remarks) {
         remarks.add(code, format!("{node}: netd does not take the {code} of dockerd for its tasks: first state it in netd's settings or in the services, as docs/start/migrating.md says"));
     }
     if !facts.chains.is_empty() && waiting().next().is_some() {
-        remarks.add(Code::Chains, format!("{node}: the firewall has rules of its own in {}, and none holds for the moved ports until `netctl port firewall obey` ends their bypass, nor one about dockerd's bridges or subnets for the outbound traffic of its tasks: see the labels netd.ports.from and netd.allow.to", list(&facts.chains)));
+        remarks.add(Code::Chains, format!("{node}: the firewall has rules of its own in {}, which will not protect the moved services: moved ports bypass the firewall until `netctl port firewall obey`, and rules about dockerd's bridges or subnets miss the outbound traffic of netd's tasks; restrict the services with the labels netd.ports.from and netd.allow.to", list(&facts.chains)));
     }
     if !facts.routing.is_empty() && waiting().next().is_some() {
         remarks.add(Code::Routes, format!("{node}: it has routes, routing rules, IPsec policies or filters such as {}, and netd's published ports and tasks may get past their restrictions: see the labels netd.ports.from and netd.allow.to", list(&facts.routing)));

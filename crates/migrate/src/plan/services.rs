@@ -115,7 +115,7 @@ impl Check<'_> {
             self.remarks
                 .add(Code::RunningJob, "the job runs: wait for its end");
         } else if spec::is_job(&service.spec) {
-            self.note("the job does not run again by itself: it gets the label netd.schedule=manual, for `netctl service run`; `docker stack rm` in the swarm would remove it there, and keep it from returning");
+            self.note("the job does not run again by itself: it gets the label netd.schedule=manual, for `netctl service run`; do not run `docker stack rm` in the swarm, which would keep the job from returning");
         } else if self.has_finished_global_task() {
             self.remarks.add_about(
                 Code::Finished,
@@ -312,7 +312,7 @@ impl Check<'_> {
             let stated =
                 mount.and_then(|it| it["VolumeOptions"]["DriverConfig"]["Options"].as_object());
             if stated.is_some_and(|it| !it.is_empty() && json!(it) != json!(volume.options)) {
-                self.remarks.add(Code::Options, format!("volume {name} on {node} lacks the options that its mount states, and netd would follow those: take them out"));
+                self.remarks.add(Code::Options, format!("volume {name} on {node} lacks the options that its mount states, and netd would apply the options: remove them from the mount"));
             }
             if volume.is_mount_point {
                 self.remarks.add(Code::MountPoint, format!("volume {name} is a mount point on {node}, and cannot leave: mount it elsewhere, and use a bind"));
@@ -438,7 +438,7 @@ impl Check<'_> {
             };
             let nodes = list(survey.members().filter(is_rival).map(|it| &it.1.node.name));
             if !nodes.is_empty() {
-                self.remarks.add_about(Code::TakenPort, service.name(), format!("another server has its port {} on {nodes}, and a task of netd would take that: give it a constraint", port.0));
+                self.remarks.add_about(Code::TakenPort, service.name(), format!("another server has its port {} on {nodes}, and a task of netd would take the port: give the service a constraint that excludes these nodes", port.0));
             }
             if let Some(other) = survey
                 .own
@@ -562,7 +562,7 @@ impl Check<'_> {
                     Code::Neighbour,
                     name,
                     format!(
-                        "container {name} on {node} would lose it on network {shared}: stop that"
+                        "container {name} on {node} would lose it on network {shared}: stop the container"
                     ),
                 );
             }

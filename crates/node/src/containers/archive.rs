@@ -276,7 +276,7 @@ impl Replacement {
                 .is_ok_and(|it| it.record().spec.auto_remove)
             {
                 let reason = format!(
-                    "a stop would remove container {}, which has the volume",
+                    "the import has to stop container {}, which has the volume, and a stop would remove the container; stop the container yourself first",
                     user.id()
                 );
                 return Err(VolumeError::Archive(reason));

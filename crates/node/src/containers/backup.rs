@@ -112,7 +112,7 @@ async fn check_empty(volume: &VolumeToSave, cluster: &str, repository: &Reposito
     });
     ensure!(
         !volume.had_data && last.is_none_or(|snapshot| snapshot.bytes == 0),
-        "{} is empty, and its last backup is not: restore that, or label its service {LABEL}=allow-empty",
+        "{} is empty, and its last backup is not: the data may be lost; restore the last backup with `netctl backup restore`, or if empty is right, label its service {LABEL}=allow-empty",
         volume.name
     );
     Ok(())
@@ -295,7 +295,7 @@ impl Containers {
                 ensure!(
                     !fs::canonicalize(inner)
                         .is_ok_and(|real| inner.is_absolute() && real.starts_with(&directory)),
-                    "directory {name} has {content}, so each backup would have the one before: mount less, or label its service {LABEL}=false"
+                    "directory {name} has {content}, so each backup would contain the previous backup: mount a narrower directory, or label its service {LABEL}=false"
                 );
             }
             (directory, VolumeSettings::default())
@@ -351,7 +351,7 @@ impl Containers {
         create_like(&dump.staging, &source.directory, source.labels.clone())?;
         let written = timeout(limit, self.write_output(command, &dump.staging)).await;
         dump.bytes = written
-            .map_err(|_| anyhow!("it has not ended within {limit:?}: see --command-timeout"))??;
+            .map_err(|_| anyhow!("the command has not ended within {limit:?}; allow more time with `netctl backup enable --command-timeout`"))??;
         Ok(dump)
     }
 
@@ -377,7 +377,10 @@ impl Containers {
         let (bytes, errors, status) = tokio::join!(writing, read_tail(errors), child.wait());
         let (bytes, status) = (bytes??, status?);
         ensure!(status.success(), "{status}: {errors}");
-        ensure!(bytes > 0, "it has written nothing to its standard output");
+        ensure!(
+            bytes > 0,
+            "the command has written nothing to its standard output"
+        );
         Ok(bytes)
     }
 
@@ -401,7 +404,9 @@ impl Containers {
                 self.check_source(&source.wanted).await?;
             }
             let Ok(result) = timeout(limit, self.while_paused(sources)).await else {
-                bail!("the checkpoint needs a longer pause than {limit:?}: see --max-pause");
+                bail!(
+                    "the checkpoint needs a longer pause than {limit:?}; allow a longer pause with `netctl backup enable --max-pause`"
+                );
             };
             if let Some(done) = result? {
                 // Nothing holds a directory, so it may have been removed during the pass.

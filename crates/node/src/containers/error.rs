@@ -17,7 +17,9 @@ pub enum ContainerError {
     #[error("No such container: {0}")]
     NotFound(String),
     /// It belongs to a service, which decides that.
-    #[error("container {0} belongs to a service: this is for other containers only")]
+    #[error(
+        "container {0} belongs to a service: this command is only for standalone containers; use `netctl service` for the tasks of a service"
+    )]
     OfService(String),
     /// Several IDs begin like that.
     #[error("Multiple IDs found with provided prefix: {0}")]
@@ -79,7 +81,7 @@ pub enum ContainerError {
     NotConnected(String, String),
     /// A network of the cluster is not for a container that runs.
     #[error(
-        "network {0} is the cluster's: stop the container, connect or disconnect it, and start it again"
+        "network {0} is the cluster's, and cannot change while the container runs: stop the container, connect or disconnect it, and start it again"
     )]
     Shared(String),
     /// Its name on a network of the cluster is fixed while it runs.
@@ -123,7 +125,9 @@ pub enum StartError {
     #[error(transparent)]
     Place(#[from] PlaceError),
     /// No manager has answered.
-    #[error("no manager has attached the container to its networks within 30 s")]
+    #[error(
+        "no manager has attached the container to its networks within 30 s; check the managers with `netctl status`"
+    )]
     Silent,
     /// Another container or service has its port or network.
     #[error(transparent)]

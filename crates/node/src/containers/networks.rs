@@ -80,7 +80,7 @@ pub enum NetworkError {
     Subnet(IpNetwork),
     /// The ranges have no address for a container.
     #[error(
-        "--ip-range has no address among the first 65,534 of its subnet, or none at the same place in both subnets"
+        "--ip-range cannot be used: containers get only the first 65,534 addresses of a subnet, at the same offset for IPv4 and IPv6; choose a range among these addresses"
     )]
     Range,
     /// There is none left.

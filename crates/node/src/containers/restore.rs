@@ -202,7 +202,7 @@ impl Containers {
         let dump = staging.path().join(Volumes::DUMP);
         ensure!(
             staging.data().is_dir(),
-            "backup {} is that of a single file, which no volume can be: fetch it with restic",
+            "backup {} holds a single file, and cannot become a volume: fetch the file with restic",
             snapshot.id
         );
         if name != snapshot.name {

@@ -341,7 +341,7 @@ impl TaskSteps {
     async fn await_directories(&self, tied: Vec<PathBuf>) -> Result<()> {
         for path in tied {
             let error = format!(
-                "directory {} is missing, and has had the service's files: restore it, or create it to start empty",
+                "directory {} is missing, and has had the service's files: restore the directory, or create it to start without the files",
                 path.display()
             );
             let mut waiting = Some(TaskStatus {

@@ -84,7 +84,7 @@ pub(super) fn check(
         };
         if is_same {
             bail!(
-                "container {:.12} runs the same program on volume {volume}: stop it",
+                "container {:.12} runs the same program on volume {volume}: two writers can damage the data; stop the container",
                 container.container_id()
             );
         }

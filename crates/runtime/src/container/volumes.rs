@@ -312,7 +312,7 @@ fn fill_mounted(in_image: &Path, place: &Path) -> io::Result<()> {
             Err(_) if begin.elapsed() < TIMEOUT => sleep(Duration::from_millis(100)),
             Err(_) => {
                 let text = format!(
-                    "another node is still filling it: if none is, remove its directory {LOCK}"
+                    "another node is still filling the volume: if no node is, remove the directory {LOCK} from the volume"
                 );
                 return Err(io::Error::new(io::ErrorKind::TimedOut, text));
             }

@@ -42,7 +42,7 @@ impl Check<'_> {
                 self.remarks.add(
                     Code::Vips,
                     format!(
-                        "it names {}, the VIP of {}, which gets another in netd: use the name",
+                        "it names {}, the VIP of {}, which gets another VIP in netd: use the service's name in place of the address",
                         vip.ip(),
                         other.name()
                     ),
@@ -80,7 +80,7 @@ impl Check<'_> {
         if hosts.any(|it| text(it).starts_with("host-gateway "))
             || bridges.any(|it| peers.contains(it))
         {
-            self.remarks.add(Code::Gateway, "in netd host-gateway is the node's own address, and the addresses of dockerd's bridges end with it: let the host's servers listen on the node's");
+            self.remarks.add(Code::Gateway, "in netd host-gateway is the node's own address, and the addresses of dockerd's bridges end with dockerd: let the host's servers listen on the node's address");
         }
     }
 

@@ -34,10 +34,10 @@ impl Check<'_> {
             .chain(binds(spec))
             .map(|it| text(&it["Source"]));
         if sources.any(|it| changes(it) || it.contains(".Task.ID") || it.contains(".Task.Name")) {
-            self.object("the name of a volume or a bind has an ID, or another value that changes: its tasks would start with an empty one");
+            self.object("the name of a volume or a bind has an ID, or another value that changes: its tasks would start with an empty volume or directory");
         }
         if spec::named_volumes(spec).any(|it| hides_slots(self.service, it)) {
-            self.object("the names of its volumes have the slot and other placeholders, so those of slots without a task would stay behind: first scale it up to all");
+            self.object("the names of its volumes have the slot and other placeholders, so the volumes of slots without a task would stay behind: first scale the service up to its highest slot");
         }
         let is_by_both = |it: &Value| {
             [".Node.", SLOT]
@@ -45,7 +45,7 @@ impl Check<'_> {
                 .all(|part| text(&it["Source"]).contains(part))
         };
         if spec::named_volumes(spec).any(is_by_both) && self.member.nodes.len() > 1 {
-            self.remarks.add(Code::SlotPlaces, "the names of its volumes have the node and the slot, and slots may change nodes: make each a service with a constraint");
+            self.remarks.add(Code::SlotPlaces, "the names of its volumes have the node and the slot, and slots may change nodes: make each replica a service with a constraint");
         }
         let has_data = !self.member.volumes.is_empty() || has_writable_bind(spec);
         let stated = json!([
@@ -58,7 +58,7 @@ impl Check<'_> {
             "its host name, a variable or a config has an ID, or another value that changes";
         if changes(&stated) && has_data {
             self.object(&format!(
-                "{reason}: a server that files its data under that would start without them"
+                "{reason}: a server that stores its data under this value would start without its data"
             ));
         } else if changes(&stated) {
             self.note(reason);
@@ -85,12 +85,12 @@ impl Check<'_> {
             .iter()
             .filter_map(|(_, it)| it.name().rsplit('.').nth(1)?.parse().ok());
         if slots.max() > spec::replicas(spec) {
-            self.remarks.add(Code::SlotPlaces, "its slots have gaps, and netd's tasks would get the first ones, with their files: scale it up to its highest slot");
+            self.remarks.add(Code::SlotPlaces, "its slots have gaps, and netd's tasks would get the lowest slots, with the files of these slots: scale the service up to its highest slot");
         }
         if has_files_of_node
             && BTreeSet::from_iter(tasks.iter().map(|it| &it.0.node.name)).len() > 1
         {
-            self.object("its tasks know their slots, and may change nodes without their files: make each a service with a constraint");
+            self.object("its tasks know their slots, and may change nodes without their files: make each replica a service with a constraint");
         }
     }
 
