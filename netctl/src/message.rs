@@ -36,8 +36,8 @@ fn print(level: Level, text: &str) {
 
 fn line(level: Level, text: &str) -> String {
     let prefix = match level {
-        Level::Error => "error: ",
-        Level::Warning => "warning: ",
+        Level::Error => "netctl: error: ",
+        Level::Warning => "netctl: warning: ",
         Level::Note => "",
     };
     format!("{prefix}{}", plain(text))
@@ -49,8 +49,11 @@ mod tests {
 
     #[test]
     fn errors_warnings_and_notes_look_different() {
-        assert_eq!(line(Level::Error, "no quorum"), "error: no quorum");
-        assert_eq!(line(Level::Warning, "no backup"), "warning: no backup");
+        assert_eq!(line(Level::Error, "no quorum"), "netctl: error: no quorum");
+        assert_eq!(
+            line(Level::Warning, "no backup"),
+            "netctl: warning: no backup"
+        );
         assert_eq!(line(Level::Note, "installing"), "installing");
     }
 

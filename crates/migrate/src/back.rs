@@ -79,7 +79,7 @@ impl Migration {
                     if it.options.is_empty()
                         && group.volumes().iter().any(|copy| copy.name == it.name)
                     {
-                        (self.report)(format!(
+                        (self.warn)(format!(
                             "{}: another copy of {} stays in netd: see `netctl volume export`",
                             it.node.unwrap_or_default(),
                             it.name
@@ -110,7 +110,7 @@ impl Migration {
         if !matches!(returned, Ok(()) | Err(Error::Displaced)) && group.phase == Phase::Moved {
             let ended = self.end_holds(&survey, &found).await;
             if let Err(fault) = self.add_guards(&moved).await.and(ended) {
-                (self.report)(format!(
+                (self.warn)(format!(
                     "dockerd may mount empty volumes of {} until the next `move` or `back`: {fault}",
                     group.name()
                 ));
@@ -122,7 +122,7 @@ impl Migration {
                 self.label_ports(group, None).await
             };
             if let Err(fault) = opening.await {
-                (self.report)(format!(
+                (self.warn)(format!(
                     "netd may refuse updates of {} until the next `move` or `back`: {fault}",
                     group.name()
                 ));

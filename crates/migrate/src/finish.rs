@@ -170,7 +170,7 @@ impl Migration {
                 }),
         );
         if !volumes.is_empty() {
-            (self.report)(format!(
+            (self.warn)(format!(
                 "{name}: these volumes have not moved, and stay in {}: {volumes}",
                 text(&machine.facts.info["DockerRootDir"])
             ));

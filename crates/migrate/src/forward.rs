@@ -66,7 +66,7 @@ impl Migration {
                 {
                     let switched = self.switch(&mut journal, &survey, &mut group).await;
                     if let Some(error) = switched.as_ref().err().filter(|it| it.undoes_move()) {
-                        (self.report)(format!("{}: {error}", group.name()));
+                        (self.warn)(format!("{}: {error}", group.name()));
                         self.check_return(&self.survey().await?, &group, &[])
                             .await
                             .map_err(|it| group.unfinished(it))?;
@@ -219,7 +219,7 @@ impl Migration {
     ) -> Result<()> {
         let Err(error) = moved else {
             if group.services.values().any(|it| it.image.is_some()) {
-                (self.report)(format!(
+                (self.warn)(format!(
                     "{}: its images are copies: from now on, build or load them on a manager of netd; `netctl stack deploy` needs --pull",
                     group.name()
                 ));
@@ -230,7 +230,7 @@ impl Migration {
         if !error.undoes_move() {
             return Err(error);
         }
-        (self.report)(format!("{}: undoing the move: {error}", group.name()));
+        (self.warn)(format!("{}: undoing the move: {error}", group.name()));
         self.undo(journal, group).await?;
         Err(Error::Undone(error.into()))
     }

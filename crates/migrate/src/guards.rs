@@ -109,7 +109,7 @@ impl Migration {
     async fn seal(&self, node: &Node, guard: &str) -> Result<()> {
         let place: Option<PathBuf> = self.on(node, Step::Seal(guard.to_owned())).await?;
         if let Some(place) = place {
-            (self.report)(format!(
+            (self.warn)(format!(
                 "{}: the files that were written to dockerd's directory of {guard} after the move are now in {}",
                 node.name,
                 place.display()
@@ -141,7 +141,7 @@ impl Migration {
     pub(crate) async fn remove_guards(&self, group: &Group) -> Result<()> {
         for machine in self.machines().await? {
             if machine.fault.is_some() && !names(group).is_empty() {
-                (self.report)(format!(
+                (self.warn)(format!(
                     "{} does not answer, and its dockerd may keep guards in place of {}: remove them or their links `_data` there, and rename `_data.unused` to `_data`",
                     machine.node.name,
                     list(names(group))

@@ -201,7 +201,7 @@ impl Migration {
                     } else {
                         ", though not from `system prune`"
                     };
-                    (self.report)(format!(
+                    (self.warn)(format!(
                         "{}: no task has volume {}, so the container {} keeps it from prunes{limit}: `docker rm -f` ends that",
                         machine.node.name,
                         volume.name,

@@ -128,7 +128,7 @@ impl Migration {
             let own = self.own_network(network).await?;
             let own = own.filter(|it| !is_leftover(it, survey));
             if own.is_some_and(|it| network_conflict(network, &it).is_some()) && used.insert(id) {
-                (self.report)(format!(
+                (self.warn)(format!(
                     "the unused network {} is not copied: netd has another of that name",
                     text(&network["Name"])
                 ));
@@ -261,7 +261,7 @@ impl Migration {
     async fn copy_network(&self, network: &Value) -> Result<()> {
         let name = text(&network["Name"]);
         if network["Driver"] != "overlay" {
-            (self.report)(format!("network {name} is no overlay, and is not copied"));
+            (self.warn)(format!("network {name} is no overlay, and is not copied"));
             return Ok(());
         }
         if let Some(own) = self.own_network(network).await? {

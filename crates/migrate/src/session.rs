@@ -53,6 +53,7 @@ pub struct Migration {
     /// The choices of the operator.
     pub options: Options,
     pub(crate) report: fn(String),
+    pub(crate) warn: fn(String),
     /// The ID under which this command keeps others out.
     hold: watch::Sender<Option<String>>,
     /// The notes that have been reported.
@@ -62,13 +63,14 @@ pub struct Migration {
 }
 
 impl Migration {
-    /// With a client of a manager, and a function that takes progress and warnings.
+    /// With a client of a manager, a function that takes progress, and one that takes warnings.
     #[must_use]
-    pub fn new(netd: Client, options: Options, report: fn(String)) -> Self {
+    pub fn new(netd: Client, options: Options, report: fn(String), warn: fn(String)) -> Self {
         Self {
             netd,
             options,
             report,
+            warn,
             hold: watch::Sender::default(),
             noted: watch::Sender::default(),
             silence: Duration::MAX,
@@ -83,6 +85,7 @@ impl Migration {
                 ..self.options.clone()
             },
             report: self.report,
+            warn: self.warn,
             hold: self.hold.clone(),
             noted: self.noted.clone(),
             silence: self.silence,
@@ -100,6 +103,7 @@ impl Migration {
     pub(crate) fn quiet(&self) -> Self {
         Self {
             report: drop,
+            warn: drop,
             noted: watch::Sender::default(),
             ..self.with_timeout(self.options.timeout)
         }

@@ -46,7 +46,7 @@ impl Migration {
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "a file system does not answer".to_owned(),
             };
-            (self.report)(format!(
+            (self.warn)(format!(
                 "{}: cannot tell whether binds lead to volumes by links: {reason}",
                 machine.node.name
             ));

@@ -23,7 +23,12 @@ pub(super) async fn execute(
     args: Migrate,
     out: &mut impl Write,
 ) -> Result<(), Failure> {
-    let mut migration = Migration::new(client.clone(), args.options(), |step| message::note(&step));
+    let mut migration = Migration::new(
+        client.clone(),
+        args.options(),
+        |step| message::note(&step),
+        |text| message::warning(&text),
+    );
     match args.verb {
         MigrateVerb::Plan(format) => {
             let plan = migration.plan().await?;

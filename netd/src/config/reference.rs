@@ -22,7 +22,7 @@ const GUIDES: &[(&str, &str)] = &[
     ("../operate/access.md#tokens", "api_address api_tls"),
     ("../network/addresses.md#clouds", "address_hook"),
     ("compatibility.md#map-layouts", "replace_layout"),
-    ("../applications/containers.md#logs", "log_driver log_options"),
+    ("../applications/logs.md#send-logs-to-a-server", "log_driver log_options"),
     ("discovery.md", "catalog_address catalog_addresses"),
     ("docker.md#other-machines", "docker_address docker_certificates docker_cluster_address"),
     ("docker.md#the-whole-cluster-as-one-host", "docker_cluster_socket docker_cluster_strategy"),
@@ -51,7 +51,10 @@ fn the_settings_reference_is_current() {
         fs::write(PAGE, &page).unwrap();
     }
     let is_current = fs::read_to_string(PAGE).is_ok_and(|it| it == page);
-    assert!(is_current, "docs/reference/settings.md is outdated: run `{REWRITE}`");
+    assert!(
+        is_current,
+        "docs/reference/settings.md is outdated: run `{REWRITE}`"
+    );
 }
 
 fn page() -> String {

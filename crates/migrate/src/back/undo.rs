@@ -91,7 +91,7 @@ impl Migration {
             {
                 return Err(group.unfinished(error));
             }
-            (self.report)(format!("{}: trying again: {fault}", group.name()));
+            (self.warn)(format!("{}: trying again: {fault}", group.name()));
             faults.push(fault);
             tokio::time::sleep(RETRY_DELAY).await;
         }
@@ -197,7 +197,7 @@ impl Migration {
             return Ok(());
         };
         let waiting = list(group.services.keys());
-        (self.report)(format!(
+        (self.warn)(format!(
             "{}: going on without {waiting}, whose node does not answer",
             group.name()
         ));
@@ -376,7 +376,7 @@ impl Migration {
             self.update(swarm, &service.id, spec::rejoin_stack).await?;
         }
         self.await_listeners(swarm, survey, group).await?;
-        (self.report)(format!(
+        (self.warn)(format!(
             "{}: `docker service rollback` changes nothing until the next update",
             group.name()
         ));

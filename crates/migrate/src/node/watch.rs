@@ -15,7 +15,12 @@ pub(super) fn start(netd: Client, socket: String, ignore: Vec<Ignore>) -> Result
         ..Options::default()
     };
     let watching = move || {
-        let migration = Migration::new(netd, options, |it| info!("{it}"));
+        let migration = Migration::new(
+            netd,
+            options,
+            |step| info!("{step}"),
+            |text| tracing::warn!("{text}"),
+        );
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let watched = match builder.enable_all().build() {
             Ok(runtime) => runtime.block_on(Box::pin(migration.watch())),

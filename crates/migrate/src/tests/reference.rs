@@ -5,7 +5,10 @@ use std::{env, fs};
 
 use crate::code::{Acceptance, Code};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/obstacles.md");
+const PAGE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/reference/obstacles.md"
+);
 const REWRITE: &str = "NETD_WRITE_DOCS=1 cargo xtask test reference_is_current";
 const INTRODUCTION: &str = "\
 Each reason for which [`netctl migrate`](../start/migrating.md) refuses has a code. A message that ends with `(or use --ignore WORD)` can be
@@ -46,5 +49,8 @@ fn the_obstacles_reference_is_current() {
         fs::write(PAGE, &page).unwrap();
     }
     let is_current = fs::read_to_string(PAGE).is_ok_and(|stored| stored == page);
-    assert!(is_current, "docs/reference/obstacles.md is outdated: run `{REWRITE}`");
+    assert!(
+        is_current,
+        "docs/reference/obstacles.md is outdated: run `{REWRITE}`"
+    );
 }

@@ -56,7 +56,7 @@ pub(super) async fn run(
             _ => stacks.push(word.to_owned()),
         }
     }
-    let migration = Migration::new(client, options, drop);
+    let migration = Migration::new(client, options, drop, drop);
     tokio::select! {
         ended = Box::pin(execute(&migration, verb, &stacks)) => obstacles(ended).map_err(|error| error.to_string()),
         () = replay.change.notified() => Ok(Vec::new()),
