@@ -1,6 +1,8 @@
 //! Libraries and tools for Docker at their daily work, on a cluster of three nodes. Each has a script here, which installs it
 //! in `$TOOLS`, or prints `SKIPPED:` with the reason why it cannot.
 
+mod guides;
+
 use std::io::Write as _;
 
 use anyhow::Result;
@@ -13,7 +15,8 @@ fn run(name: &str) -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let lab = name.rsplit('/').next().unwrap_or(name);
+    // The name of a lab has no dashes.
+    let lab = name.rsplit(['/', '-']).next().unwrap_or(name);
     run_in_lab(nodes(lab, 3)?, name)
 }
 
