@@ -307,7 +307,7 @@ impl Migration {
         }
         text(&created["Warning"])
             .lines()
-            .for_each(|it| (self.report)(it.to_owned()));
+            .for_each(|line| (self.warn)(line.to_owned()));
         Ok(())
     }
 

@@ -109,13 +109,13 @@ impl Migration {
         }
     }
 
-    /// Reports a fact, unless this command has done so before.
+    /// Warns of a fact, unless this command has done so before.
     pub(crate) fn note(&self, text: String) {
         if self
             .noted
             .send_if_modified(|noted| noted.insert(text.clone()))
         {
-            (self.report)(text);
+            (self.warn)(text);
         }
     }
 
