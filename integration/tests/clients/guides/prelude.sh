@@ -103,7 +103,7 @@ is_shown() {
     masked <steps/output >steps/masked
     while read -r MISSING; do
         grep --quiet --line-regexp -- "$(sed 's/[][\.*^$]/\\&/g; s/ *… */.*/g' <<<"$MISSING")" steps/masked || return 1
-    done < <(masked <"steps/$STEP.shown" | grep --invert-match --line-regexp -e '…' -e '')
+    done < <(masked <"steps/$STEP.shown" | sed '/^\(…\)\?$/d')
     MISSING=
 }
 
