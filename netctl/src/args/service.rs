@@ -150,7 +150,7 @@ impl Create {
             ..ServiceSpec::default()
         };
         spec.ports = all_ports(self.publish).collect();
-        spec.labels = pairs(self.label).collect();
+        add_labels(&mut spec, self.label);
         self.policy.apply(&mut spec);
         let task = &mut spec.task;
         task.command = self.command;
@@ -291,7 +291,7 @@ impl Update {
                 .cloned(),
         );
         warnings.remove_names("label", &mut spec.labels, self.label_rm);
-        spec.labels.extend(pairs(self.label_add));
+        add_labels(spec, self.label_add);
         warnings.0.extend(self.policy.apply(spec));
         warnings.remove(
             "publish",
@@ -384,6 +384,19 @@ impl Update {
             spec.labels.entry(name).or_insert_with(|| "any".to_owned());
         }
         warnings.0
+    }
+}
+
+/// Adds labels to a service. The labels for load balancing set the service's fields, as they do with Docker's clients.
+fn add_labels(spec: &mut ServiceSpec, labels: Vec<Pair>) {
+    for (name, value) in pairs(labels) {
+        match name.as_str() {
+            ServiceSpec::ALGORITHM_LABEL => spec.algorithm = Some(value.clone()),
+            // Managers refuse this number, and name the valid range.
+            ServiceSpec::AFFINITY_LABEL => spec.affinity = value.parse().unwrap_or(u32::MAX),
+            _ => {}
+        }
+        spec.labels.insert(name, value);
     }
 }
 

@@ -50,6 +50,14 @@ fn what_is_not_said_is_left_to_managers() {
 }
 
 #[test]
+fn labels_for_load_balancing_count_unless_an_option_overrides_them() {
+    let spec = created("--label netd.algorithm=lc --label netd.affinity=60 sh");
+    assert_eq!((spec.algorithm.as_deref(), spec.affinity), (Some("lc"), 60));
+    let spec = updated(spec, "--algorithm sh --label-add netd.affinity=5");
+    assert_eq!((spec.algorithm.as_deref(), spec.affinity), (Some("sh"), 5));
+}
+
+#[test]
 fn options_are_swarms() {
     let spec = created(
         "--replicas 3 -p 8080:80 --network app --env A=b=c --limit-memory 64m --reserve-cpu 0.5 \
