@@ -50,6 +50,17 @@ pub(crate) async fn show(agent: &Handle) -> Result<api::cluster::Membership, Ref
         (false, true) => "active",
         (false, false) => "pending",
     };
+    let mut managers = facts.managers;
+    if let Some(manager) = &manager {
+        // After `cluster init --force-new-cluster`, the node remembers the lost managers until its session has begun. The
+        // join command names the first address.
+        let records = manager.state();
+        managers.sort_by_key(|address| {
+            let nodes = records.all::<control::Node>();
+            let mut present = nodes.filter_map(|node| node.manager.as_ref());
+            !present.any(|member| member.address == *address)
+        });
+    }
     Ok(api::cluster::Membership {
         node_id: facts.node.to_string(),
         cluster_id: facts.cluster.to_string(),
@@ -57,7 +68,7 @@ pub(crate) async fn show(agent: &Handle) -> Result<api::cluster::Membership, Ref
         role: facts.role.same(),
         error: facts.problem,
         refused_messages: rpc::refused_messages(),
-        managers: facts.managers,
+        managers,
         cluster: manager.and_then(|it| cluster(&it)),
     })
 }
