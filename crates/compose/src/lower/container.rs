@@ -28,7 +28,7 @@ impl Lowering<'_> {
             self.ignore(
                 command,
                 "an empty command",
-                "the image's entrypoint is used; state the entrypoint",
+                "the image's command is used; state the entrypoint",
             );
         }
         // A name without a value is not passed on, which leaves the image's value.

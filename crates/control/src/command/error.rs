@@ -269,7 +269,7 @@ pub enum CommandError {
     Returning(String),
     /// The journal of a takeover has this name, port or volume in the swarm.
     #[error(
-        "{0} has not moved from dockerd: the takeover reserves the swarm's names, ports and volumes until they move, unless the new service has the label moved-from-swarm=no; see `netctl migrate plan` (if the swarm no longer has {0}, run `netctl migrate prepare`)"
+        "{0} has not moved from dockerd: the takeover reserves the swarm's names, ports and volumes, so that no service starts without its data; see `netctl migrate plan`, or \"A name has not moved\" in docs/reference/takeover.md"
     )]
     InSwarm(String),
     /// A constraint has the ID that a node has had in the swarm.

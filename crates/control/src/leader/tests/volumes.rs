@@ -183,7 +183,8 @@ fn a_task_waits_for_the_owner_of_its_volume_until_a_person_decides() {
     lab.pass(20 * SECOND);
     lab.time = lab.time.after(48 * 3600 * SECOND);
     lab.pass(SECOND);
-    assert!(lab.reason(db).starts_with("volume data is on n1 (data)"));
+    let reason = lab.reason(db);
+    assert!(reason.starts_with("volume data is on n1 (data): node n1 is down"));
     assert_eq!(lab.volume("data").users.len(), 1);
     let refusal = lab.command(|it| command::remove_node(it, N1, Removal::Down));
     assert!(refusal.unwrap_err().to_string().contains("(data)"));

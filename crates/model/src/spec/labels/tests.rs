@@ -29,7 +29,7 @@ The column *place* says where a label has an effect:
 | container | `labels` | `--container-label` |
 | either | both; the service's label counts first | both |
 
-A change of a container's label replaces the tasks. A change of a service's label does not.
+A change of a container's label replaces the tasks. A change of a service's label does not, except for `netd.api`.
 
 netd refuses a misspelt label that would restrict access. For any other unknown label `netd.*`, netctl prints a warning with the nearest known label.
 ";
