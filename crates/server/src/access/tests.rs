@@ -86,7 +86,8 @@ async fn exceptions(grant: Grant) -> [BTreeSet<&'static str>; 2] {
     let [mut refused, mut passed] = [BTreeSet::new(), BTreeSet::new()];
     for (name, method, error) in call_all(&*api).await {
         let is_passed = matches!(error, ClientError::SocketMissing { .. });
-        let is_explained = error.status() == Some(403) && error.to_string().starts_with(name);
+        let operation = format!("(API operation {name})");
+        let is_explained = error.status() == Some(403) && error.to_string().contains(&operation);
         assert!(is_passed || is_explained, "{name}: {error}");
         match (method, is_passed) {
             ("GET", false) => refused.insert(name),

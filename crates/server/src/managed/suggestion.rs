@@ -462,6 +462,6 @@ mod tests {
             panic!("{suggestion:?}");
         };
         assert!(earlier.contains("has had 192.0.2.1:81 only before"));
-        assert!(replaced.contains("in place of 192.0.2.1:80, 192.0.2.1:81,"));
+        assert!(replaced.contains("in place of 192.0.2.1:80, 192.0.2.1:81:"));
     }
 }
