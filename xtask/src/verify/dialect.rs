@@ -17,7 +17,7 @@ struct Habit {
 const HABITS: &[Habit] = &[
     Habit {
         phrases: &["whoever", "somebody", "nobody"],
-        limit: 108,
+        limit: 107,
         advice: "name the actor",
     },
     Habit {

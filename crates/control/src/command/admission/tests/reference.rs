@@ -5,7 +5,10 @@ use std::{env, fs};
 
 use crate::command::{Code, Severity};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/findings.md");
+const PAGE: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../../docs/reference/findings.md"
+);
 const REWRITE: &str = "NETD_WRITE_DOCS=1 cargo xtask test reference_is_current";
 const INTRODUCTION: &str = "\
 Managers judge each change of a service by [seven rules](../start/rules.md). A message about such a change ends with its code, as in
@@ -41,5 +44,8 @@ fn the_findings_reference_is_current() {
         fs::write(PAGE, &page).unwrap();
     }
     let is_current = fs::read_to_string(PAGE).is_ok_and(|stored| stored == page);
-    assert!(is_current, "docs/reference/findings.md is outdated: run `{REWRITE}`");
+    assert!(
+        is_current,
+        "docs/reference/findings.md is outdated: run `{REWRITE}`"
+    );
 }
