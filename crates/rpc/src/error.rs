@@ -22,7 +22,7 @@ pub enum Error {
     OtherCluster,
     /// One of the certificates has expired, or is not valid yet: a clock may be wrong.
     #[error(
-        "certificate has expired or is not valid yet: check that the clocks of both nodes are right"
+        "certificate has expired or is not valid yet: check that the clocks of both nodes are right; a node whose certificate has expired must join again, see docs/repair/lost-node.md"
     )]
     Expired,
     /// The releases of the two nodes are too far apart, or one is too old for the cluster's format.

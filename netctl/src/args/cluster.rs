@@ -203,7 +203,7 @@ impl From<Place> for NodePlace {
 /// Mutable cluster-wide settings.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Common {
-    /// Ended tasks to keep per slot, besides the last failed ones; negative keeps all [default: 5]
+    /// Tasks to keep per slot, the running task included, besides the last failed tasks; negative keeps all [default: 5]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
     task_history_limit: Option<i64>,
     /// Validity period of node certificates, such as 720h; at least 1h [default: 2160h]
