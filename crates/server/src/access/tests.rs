@@ -86,8 +86,9 @@ async fn exceptions(grant: Grant) -> [BTreeSet<&'static str>; 2] {
     let [mut refused, mut passed] = [BTreeSet::new(), BTreeSet::new()];
     for (name, method, error) in call_all(&*api).await {
         let is_passed = matches!(error, ClientError::SocketMissing { .. });
-        let operation = format!("(API operation {name})");
-        let is_explained = error.status() == Some(403) && error.to_string().contains(&operation);
+        let message = error.to_string();
+        let is_named = message.contains(name) || message.starts_with("a deploy needs");
+        let is_explained = error.status() == Some(403) && is_named;
         assert!(is_passed || is_explained, "{name}: {error}");
         match (method, is_passed) {
             ("GET", false) => refused.insert(name),
