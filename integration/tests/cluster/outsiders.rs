@@ -128,7 +128,12 @@ fn start_balancers(lab: &Lab) -> Result<Process> {
         let (_, text) = block
             .and_then(|it| it.split_once('\n'))
             .context("example")?;
-        let text = text
+        // A block in a numbered list is indented, as is its closing fence.
+        let indent = text.rsplit('\n').next().unwrap_or_default();
+        let lines = text.split('\n');
+        let lines = lines.map(|line| line.strip_prefix(indent).unwrap_or(line));
+        let text = Vec::from_iter(lines)
+            .join("\n")
             .replace("/run/haproxy/", &path(""))
             .replace("/etc/haproxy/", &path(""))
             .replace("192.0.2.1", &n1)
