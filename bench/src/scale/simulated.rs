@@ -72,7 +72,7 @@ impl Host {
             let written = self
                 .member
                 .cluster
-                .write_and_wait(std::mem::take(&mut changes));
+                .write_and_wait(std::mem::take(&mut changes), swim::Confirmers::All);
             let known = self.workers.runtime.block_on(written)?;
             if known.missing.is_empty() && known.members > usize::from(super::HOSTS) {
                 return Ok(());

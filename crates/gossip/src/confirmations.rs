@@ -1,6 +1,6 @@
 //! Confirmations that this node sends to owners when their changes are applied here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::NodeName;
 
@@ -14,6 +14,8 @@ pub(crate) struct Confirmations {
     heard: Mark,
     applied: Mark,
     owners: BTreeMap<NodeName, Confirmation>,
+    /// The owners that wait for a confirmation.
+    waiting: BTreeSet<NodeName>,
     /// Whether there may be something to confirm.
     is_due: bool,
 }
@@ -84,6 +86,7 @@ impl Confirmations {
         } else {
             confirmation.latest = reached;
         }
+        self.waiting.insert(owner.clone());
         self.is_due = true;
     }
 
@@ -93,7 +96,10 @@ impl Confirmations {
         if !std::mem::take(&mut self.is_due) {
             return due;
         }
-        for (owner, confirmation) in &mut self.owners {
+        self.waiting.retain(|owner| {
+            let Some(confirmation) = self.owners.get_mut(owner) else {
+                return false;
+            };
             let before = confirmation.confirmed;
             while let Some(next) = confirmation.next.filter(|next| next.since <= self.applied) {
                 confirmation.confirmed = next.version;
@@ -102,7 +108,8 @@ impl Confirmations {
             if confirmation.confirmed > before {
                 due.push((owner.clone(), confirmation.life, confirmation.confirmed));
             }
-        }
+            confirmation.next.is_some()
+        });
         due
     }
 

@@ -22,9 +22,9 @@ pub enum Effect {
     Acknowledged {
         /// The return value of [`Gossip::write`](crate::Gossip::write).
         ticket: Ticket,
-        /// Number of other live members.
+        /// Number of other live members whose confirmations were needed.
         members: usize,
-        /// Live members that have not confirmed the change.
+        /// Those of them that have not confirmed the change.
         missing: Vec<NodeName>,
         /// The time since the write.
         after: Duration,

@@ -21,6 +21,7 @@ use self::own::Own;
 use self::survey::Survey;
 pub use self::survey::{MemberState, OwnerState};
 use crate::confirmations::Confirmations;
+use crate::confirmers::Confirmers;
 use crate::departed::Departed;
 use crate::effect::{Channel, Effect, Mark, Ticket};
 use crate::limits;
@@ -31,7 +32,7 @@ use crate::pulls::Pulls;
 use crate::rng::Rng;
 use crate::rumours::Rumours;
 use crate::settings::Settings;
-use crate::table::{Body, Table};
+use crate::table::{self, Body, Table};
 use crate::table_store::{TableStore, Tables};
 
 /// Number of members with which a joining node compares at once.
@@ -65,8 +66,8 @@ pub struct Gossip {
 /// A write exceeds a limit, and has changed nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
-    /// Keys have 1 to [`limits::KEY`] bytes.
-    #[error("a key has 1 to {} bytes", limits::KEY)]
+    /// Keys have 1 to [`limits::KEY`] bytes, and `~confirmers` is the engine's.
+    #[error("a key has 1 to {} bytes, and is not `~confirmers`", limits::KEY)]
     Key,
     /// Bodies have at most [`limits::BODY`] bytes.
     #[error("a record has at most {} bytes", limits::BODY)]
@@ -121,7 +122,7 @@ impl Gossip {
         Ok(())
     }
 
-    /// Changes the own table like [`Gossip::write`], and has every live member confirm that it has applied the whole
+    /// Changes the own table like [`Gossip::write`], and has live members confirm that they have applied the whole
     /// table, changed or not. [`Effect::Acknowledged`] always returns the ticket.
     ///
     /// # Errors
@@ -130,11 +131,12 @@ impl Gossip {
     pub fn write_and_ask(
         &mut self,
         changes: Vec<(String, Option<Body>)>,
+        confirmers: Confirmers,
         now: Instant,
     ) -> Result<Ticket, WriteError> {
         let before = self.own_table().version();
         self.change(changes, now)?;
-        let ticket = self.ask(now);
+        let ticket = self.ask(confirmers, now);
         self.pass_on_own(before, now);
         self.proceed(now);
         Ok(ticket)
@@ -166,6 +168,7 @@ impl Gossip {
             return;
         }
         self.departed.is_back(&peer);
+        self.review(&peer);
         self.recall(&peer, now);
         // A joining node compares with the first few members. Each of the members present compares with it with a
         // probability that makes about one do so.
@@ -179,6 +182,7 @@ impl Gossip {
     /// Handles a dead member. Its table is kept.
     pub fn member_down(&mut self, peer: &NodeName, now: Instant) {
         self.members.remove(peer);
+        self.review(peer);
         if self.tables.has(peer) {
             self.departed.is_absent(peer, now);
         }
@@ -280,6 +284,7 @@ impl Gossip {
         self.rumours.remove(owner);
         self.pulls.remove(owner);
         self.confirmations.remove(owner);
+        self.review(owner);
         self.note_change();
     }
 
@@ -289,7 +294,7 @@ impl Gossip {
     }
 
     fn check(&self, changes: &[(String, Option<Body>)]) -> Result<(), WriteError> {
-        let is_key = |key: &str| (1..=limits::KEY).contains(&key.len());
+        let is_key = |key: &str| (1..=limits::KEY).contains(&key.len()) && table::is_public(key);
         if !changes.iter().all(|(key, _)| is_key(key)) {
             return Err(WriteError::Key);
         }

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod confirmations;
+mod confirmers;
 mod departed;
 mod effect;
 pub mod floating;
@@ -23,6 +24,7 @@ mod table_store;
 mod versions;
 mod violation;
 
+pub use confirmers::Confirmers;
 pub use effect::{Channel, Effect, Mark, Ticket};
 pub use gossip::{Gossip, MemberState, OwnerState, WriteError};
 pub use liveness::{Liveness, Presence};

@@ -73,13 +73,15 @@ impl Members {
         self.applied.keys()
     }
 
-    /// Members that have not applied this node's table up to a version.
-    pub(crate) fn behind(&self, version: u64) -> impl Iterator<Item = &NodeName> {
-        let behind = self
-            .applied
-            .iter()
-            .filter(move |(_, applied)| **applied < version);
-        behind.map(|(member, _)| member)
+    /// The version of this node's table that a member has confirmed.
+    pub(crate) fn applied_by(&self, member: &NodeName) -> Option<u64> {
+        self.applied.get(member).copied()
+    }
+
+    /// All members, each with the version of this node's table that it has confirmed.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&NodeName, u64)> {
+        let all = self.applied.iter();
+        all.map(|(member, applied)| (member, *applied))
     }
 }
 
@@ -128,7 +130,7 @@ mod tests {
         let mut members = members(2, &mut Rng::new(1));
         members.applied(&name(0), 5);
         members.applied(&name(0), 3);
-        assert_eq!(members.behind(5).collect::<Vec<_>>(), [&name(1)]);
-        assert_eq!(members.behind(6).count(), 2);
+        assert_eq!(members.applied_by(&name(0)), Some(5));
+        assert_eq!(members.applied_by(&name(1)), Some(0));
     }
 }

@@ -1,8 +1,13 @@
 //! Writes that wait for acknowledgements.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
+use model::NodeName;
+
+use crate::confirmers::Confirmers;
 use crate::effect::Ticket;
+use crate::table::Table;
 
 /// The waiting writes, oldest first.
 #[derive(Debug, Default)]
@@ -11,7 +16,7 @@ pub(crate) struct PendingWrites {
     waiting: Vec<Waiting>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct Waiting {
     pub(crate) ticket: Ticket,
     /// The version that members have to apply.
@@ -19,18 +24,25 @@ pub(crate) struct Waiting {
     pub(crate) since: Instant,
     /// When to repeat the request to members that have not answered.
     pub(crate) ask: Instant,
+    confirmers: Confirmers,
+    /// The needed members that have not confirmed, and those that have.
+    pub(crate) behind: BTreeSet<NodeName>,
+    confirmed: BTreeSet<NodeName>,
 }
 
 impl PendingWrites {
-    /// Adds a write with a version of the own table.
-    pub(crate) fn issue(&mut self, version: u64, since: Instant, ask: Instant) -> Ticket {
+    /// Adds a write. It has no version and no members yet.
+    pub(crate) fn issue(&mut self, confirmers: Confirmers, since: Instant, ask: Instant) -> Ticket {
         self.issued += 1;
         let ticket = Ticket(self.issued);
         self.waiting.push(Waiting {
             ticket,
-            version,
+            version: 0,
             since,
             ask,
+            confirmers,
+            behind: BTreeSet::new(),
+            confirmed: BTreeSet::new(),
         });
         ticket
     }
@@ -43,10 +55,34 @@ impl PendingWrites {
         self.waiting.iter_mut()
     }
 
-    /// Takes the writes that have timed out.
+    /// The members that any of the writes needs.
+    pub(crate) fn confirmers(&self) -> Confirmers {
+        let each = self.waiting.iter().map(|waiting| &waiting.confirmers);
+        each.fold(Confirmers::with([]), Confirmers::or)
+    }
+
+    /// Takes the writes that are over.
     pub(crate) fn take(&mut self, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
-        let (over, waiting) = self.waiting.iter().partition(|waiting| is_over(waiting));
-        self.waiting = waiting;
-        over
+        let over = self.waiting.extract_if(.., |waiting| is_over(waiting));
+        over.collect()
+    }
+}
+
+impl Waiting {
+    /// Number of needed members.
+    pub(crate) fn members(&self) -> usize {
+        self.behind.len() + self.confirmed.len()
+    }
+
+    /// Decides whether a node is needed, from its table and the version that it has confirmed. That is `None` if it is
+    /// not a live member.
+    pub(crate) fn review(&mut self, member: &NodeName, table: &Table, applied: Option<u64>) {
+        self.behind.remove(member);
+        self.confirmed.remove(member);
+        match applied.filter(|_| self.confirmers.includes(table)) {
+            Some(applied) if applied < self.version => self.behind.insert(member.clone()),
+            Some(_) => self.confirmed.insert(member.clone()),
+            None => false,
+        };
     }
 }

@@ -20,6 +20,9 @@ use crate::versions::{Run, Versions};
 /// Content of a record, which this crate does not interpret.
 pub type Body = Arc<[u8]>;
 
+/// Key of the record that says which members are to confirm. It is the engine's own, and readers do not see it.
+const CONFIRMERS: &str = "~confirmers";
+
 /// The records of one owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
@@ -61,6 +64,7 @@ impl Table {
     pub fn entries(&self) -> impl Iterator<Item = (&str, &Body, u64)> {
         self.slots
             .iter()
+            .filter(|(key, _)| is_public(key))
             .filter_map(|(key, slot)| Some((&**key, slot.body.as_ref()?, slot.version)))
     }
 
@@ -68,12 +72,14 @@ impl Table {
     pub fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Body)> {
         let slots = self.slots.range::<_, str>((Included(prefix), Unbounded));
         let slots = slots.take_while(move |(key, _)| key.starts_with(prefix));
+        let slots = slots.filter(|(key, _)| is_public(key));
         slots.filter_map(|(key, slot)| Some((&**key, slot.body.as_ref()?)))
     }
 
     /// The keys whose records may differ from those of an earlier snapshot.
     pub fn changed_since<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a Arc<str>> {
-        changes(&earlier.slots, &self.slots).map(|(key, ..)| key)
+        let keys = changes(&earlier.slots, &self.slots).map(|(key, ..)| key);
+        keys.filter(|key| is_public(key))
     }
 
     /// The record of a key.
@@ -85,7 +91,10 @@ impl Table {
     /// Number of remembered removals.
     #[must_use]
     pub fn removed(&self) -> usize {
-        self.slots.len() - self.entries().count()
+        self.slots
+            .values()
+            .filter(|slot| slot.body.is_none())
+            .count()
     }
 
     /// This node's position in the table; empty until the owner publishes it.
@@ -106,6 +115,11 @@ impl Table {
 
     pub(crate) const fn asked(&self) -> u64 {
         self.asked
+    }
+
+    /// The record that says which members are to confirm.
+    pub(crate) fn confirmers(&self) -> Option<&Body> {
+        self.get(CONFIRMERS)
     }
 
     /// Whether records with these keys fit.
@@ -165,6 +179,13 @@ impl Table {
         self.asked
     }
 
+    /// Says which members are to confirm, if the table has room for that. Otherwise all do.
+    pub(crate) fn select(&mut self, confirmers: Option<&Body>) {
+        if self.has_room([CONFIRMERS].into_iter()) {
+            self.write(CONFIRMERS, confirmers);
+        }
+    }
+
     /// Whether there are removals up to a version.
     pub(crate) fn has_removed(&self, until: u64) -> bool {
         let removed = |slot: &Slot| slot.body.is_none() && slot.version <= until;
@@ -215,6 +236,11 @@ impl Table {
             records,
         }
     }
+}
+
+/// Whether a key is for the users of the engine.
+pub(crate) fn is_public(key: &str) -> bool {
+    key != CONFIRMERS
 }
 
 impl Slot {

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gossip::{Mark, OwnerState};
+use gossip::{Confirmers, Mark, OwnerState};
 use model::NodeName;
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
@@ -111,7 +111,7 @@ impl Cluster {
         Ok(answer.await.map_err(|_| Ended)??)
     }
 
-    /// Changes this node's records, and waits until all live members have applied them, or the engine's limit is over.
+    /// Changes this node's records, and waits until the confirmers have applied them, or the engine's limit is over.
     ///
     /// # Errors
     ///
@@ -119,9 +119,14 @@ impl Cluster {
     pub async fn write_and_wait(
         &self,
         changes: Vec<Change>,
+        confirmers: Confirmers,
     ) -> Result<Acknowledgement, WriteError> {
         let (written, answer) = oneshot::channel();
-        let request = Request::WriteAndWait { changes, written };
+        let request = Request::WriteAndWait {
+            changes,
+            confirmers,
+            written,
+        };
         self.0.requests.send(request).await.map_err(|_| Ended)?;
         Ok(answer.await.map_err(|_| Ended)??)
     }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gossip::{Channel, Effect, Gossip, Mark, OwnerState, Ticket, WriteError};
+use gossip::{Channel, Confirmers, Effect, Gossip, Mark, OwnerState, Ticket, WriteError};
 use model::NodeName;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -38,9 +38,10 @@ pub(crate) enum Request {
         changes: Vec<Change>,
         written: Written<()>,
     },
-    /// Writes, and answers when all members have applied the changes.
+    /// Writes, and answers when the confirmers have applied the changes.
     WriteAndWait {
         changes: Vec<Change>,
+        confirmers: Confirmers,
         written: Written<Acknowledgement>,
     },
     /// Asks all members for their versions.
@@ -164,12 +165,14 @@ impl Driver {
             Request::Write { changes, written } => {
                 let _ = written.send(self.gossip.write(changes, now));
             }
-            Request::WriteAndWait { changes, written } => {
-                match self.gossip.write_and_ask(changes, now) {
-                    Ok(ticket) => drop(self.tickets.insert(ticket, written)),
-                    Err(error) => drop(written.send(Err(error))),
-                }
-            }
+            Request::WriteAndWait {
+                changes,
+                confirmers,
+                written,
+            } => match self.gossip.write_and_ask(changes, confirmers, now) {
+                Ok(ticket) => drop(self.tickets.insert(ticket, written)),
+                Err(error) => drop(written.send(Err(error))),
+            },
             Request::Survey => self.gossip.survey(now),
             Request::Convergence(answer) => drop(answer.send(self.gossip.convergence(now))),
             Request::End(_) => {}

@@ -40,7 +40,7 @@ pub use discovery::{
     BadDiscovery, BadSeed, BadStore, Discovery, Group, Registration, Seed, SeedsError, Store,
     StoreError, resolve,
 };
-pub use gossip::{Liveness, Presence};
+pub use gossip::{Confirmers, Liveness, Presence};
 pub use key_manager::{RotateError, Rotation};
 pub use keys::{Key, KeyRing, KeyRingError};
 pub use membership::JoinError;

@@ -36,7 +36,7 @@ impl Snapshot {
 /// Result of a write with acknowledgements.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acknowledgement {
-    /// Number of other live members.
+    /// Number of other live members whose confirmations were needed.
     pub members: usize,
     /// Members that have not applied the change in time.
     pub missing: Vec<NodeName>,

@@ -17,7 +17,7 @@ use std::time::Duration;
 use gossip::{Body, Mark, limits};
 use ipnetwork::IpNetwork;
 use model::{BackendState, Failure, HostNetworks, NodeName};
-use swim::{Acknowledgement, Change, Cluster, Ended, Snapshot, WriteError};
+use swim::{Acknowledgement, Change, Cluster, Confirmers, Ended, Snapshot, WriteError};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
@@ -490,7 +490,7 @@ async fn ask(
     changes: Vec<Change>,
     asking: Vec<oneshot::Sender<Acknowledgement>>,
 ) -> Result<(), WriteError> {
-    let known = cluster.write_and_wait(changes).await?;
+    let known = cluster.write_and_wait(changes, Confirmers::All).await?;
     for ack in asking {
         // The caller may have stopped waiting.
         let _ = ack.send(known.clone());

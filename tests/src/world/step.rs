@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use gossip::{Effect, Gossip, Mark, Settings, Tables};
+use gossip::{Confirmers, Effect, Gossip, Mark, Settings, Tables};
 
 use super::events::What;
 use super::{Bodies, Outcome, World};
@@ -94,7 +94,7 @@ impl World {
     pub(super) fn publish_and_ask(&mut self, node: usize, records: Bodies, changes: Vec<Change>) {
         let mut ticket = None;
         self.with_quietly(node, |gossip, now| {
-            let written = gossip.write_and_ask(records, now);
+            let written = gossip.write_and_ask(records, Confirmers::All, now);
             ticket = Some(written.expect("nothing is too large here"));
         });
         if let Some(ticket) = ticket {

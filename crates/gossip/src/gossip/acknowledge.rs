@@ -1,13 +1,14 @@
 //! Acknowledgements: requests for them, and answers.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use model::NodeName;
 
 use super::Gossip;
+use crate::confirmers::Confirmers;
 use crate::effect::{Channel, Effect, Ticket};
 use crate::message::{Part, Writer};
-use crate::table::Table;
 
 /// Maximum number of members that get a repeated request at a time. More than that are not missing by loss but slow,
 /// and requests to all of them would not help.
@@ -15,11 +16,35 @@ const ASKED: usize = 128;
 
 impl Gossip {
     /// Requests confirmations of the present own table.
-    pub(super) fn ask(&mut self, now: Instant) -> Ticket {
-        let node = self.settings.node.clone();
-        let version = self.tables.change(&node, now, Table::ask);
+    pub(super) fn ask(&mut self, confirmers: Confirmers, now: Instant) -> Ticket {
         let again = now + self.settings.ask_every;
-        self.writes.issue(version, now, again)
+        let ticket = self.writes.issue(confirmers, now, again);
+        self.ask_for(ticket, now);
+        ticket
+    }
+
+    /// Has the waiting writes from a ticket on wait for the present own table.
+    pub(super) fn ask_for(&mut self, first: Ticket, now: Instant) {
+        let confirmers = self.writes.confirmers().encode();
+        let version = self.tables.change(&self.settings.node, now, |table| {
+            table.select(confirmers.as_ref());
+            table.ask()
+        });
+        let writes = self.writes.iter_mut();
+        for waiting in writes.filter(|waiting| waiting.ticket >= first) {
+            waiting.version = version;
+            for (member, applied) in self.members.iter() {
+                waiting.review(member, self.tables.get(member), Some(applied));
+            }
+        }
+    }
+
+    /// Updates the waiting writes after a change of one member: of its liveness, its table or its confirmation.
+    pub(super) fn review(&mut self, member: &NodeName) {
+        for waiting in self.writes.iter_mut() {
+            let applied = self.members.applied_by(member);
+            waiting.review(member, self.tables.get(member), applied);
+        }
     }
 
     /// When requests are repeated, or a write times out.
@@ -35,41 +60,45 @@ impl Gossip {
     pub(super) fn ask_again(&mut self, now: Instant) {
         let again = now + self.settings.ask_every;
         let due = self.writes.iter_mut().filter(|waiting| waiting.ask <= now);
-        let versions = due.map(|waiting| {
+        let (mut first, mut behind) = (u64::MAX, BTreeSet::new());
+        for waiting in due {
             waiting.ask = again;
-            waiting.version
-        });
-        let versions: Vec<_> = versions.collect();
+            first = first.min(waiting.version);
+            behind.extend(waiting.behind.iter().take(ASKED).cloned());
+        }
         let life = self.own_table().life().id;
-        let (Some(first), Some(last)) = (versions.iter().min(), versions.iter().max()) else {
-            return;
-        };
-        if life == 0 {
+        if life == 0 || behind.is_empty() {
             return;
         }
         let mut writer = Writer::new(&self.settings.node, Channel::Datagram);
         writer.add(&Part::Confirm { life });
         self.add_updates(&mut writer, &self.settings.node, Some(first - 1));
-        let behind: Vec<_> = self.members.behind(*last).take(ASKED).cloned().collect();
-        for member in behind {
-            self.send(&member, writer.clone());
+        for member in behind.iter().take(ASKED) {
+            self.send(member, writer.clone());
         }
     }
 
-    /// Completes the writes that all members have applied, and those that have timed out.
+    /// Completes the writes that all needed members have applied, and those that have timed out.
     pub(super) fn settle(&mut self, now: Instant) {
         let limit = self.settings.acknowledge_within;
-        let members = &self.members;
-        let over = self.writes.take(|waiting| {
-            now >= waiting.since + limit || members.behind(waiting.version).next().is_none()
-        });
+        let over = self
+            .writes
+            .take(|waiting| now >= waiting.since + limit || waiting.behind.is_empty());
         for waiting in over {
             self.effects.push_back(Effect::Acknowledged {
                 ticket: waiting.ticket,
-                members: self.members.len(),
-                missing: self.members.behind(waiting.version).cloned().collect(),
+                members: waiting.members(),
                 after: now.saturating_duration_since(waiting.since),
+                missing: waiting.behind.into_iter().collect(),
             });
+        }
+    }
+
+    /// Prepares a confirmation of an owner's table, if the owner wants one from this node.
+    pub(super) fn offer_confirmation(&mut self, owner: &NodeName) {
+        let table = self.tables.get(owner);
+        if Confirmers::of(table).includes(self.own_table()) {
+            self.confirmations.reached(owner, table);
         }
     }
 
@@ -80,7 +109,7 @@ impl Gossip {
         }
     }
 
-    /// Repeats a confirmation for an owner that has repeated its request.
+    /// Answers an owner that has repeated its request to this node, whatever its record of confirmers says.
     pub(super) fn confirm_again(&mut self, owner: &NodeName, life: u64) {
         self.confirmations.reached(owner, self.tables.get(owner));
         let version = self.confirmations.confirmed(owner, life);

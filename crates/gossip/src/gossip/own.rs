@@ -184,10 +184,9 @@ impl Gossip {
             .change(&node, now, |table| table.begin(id, known));
         self.own.begun = now;
         self.own.old = (self.own_table().version(), now);
-        if self.writes.iter().next().is_some() {
-            let version = self.tables.change(&node, now, Table::ask);
-            let tickets = self.writes.iter_mut();
-            tickets.for_each(|waiting| waiting.version = version);
+        let first = self.writes.iter().next().map(|waiting| waiting.ticket);
+        if let Some(first) = first {
+            self.ask_for(first, now);
         }
         self.pass_on_own(above, now);
     }

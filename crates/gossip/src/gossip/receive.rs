@@ -23,7 +23,11 @@ impl Gossip {
             sender: Some(sender.clone()),
             kind,
         })?;
-        for part in parts {
+        // A request for a confirmation is about the records that come with it.
+        let (requests, others): (Vec<_>, Vec<_>) = parts
+            .into_iter()
+            .partition(|part| matches!(part, Part::Confirm { .. }));
+        for part in others.into_iter().chain(requests) {
             self.take(&sender, part, now);
         }
         self.proceed(now);
@@ -89,6 +93,7 @@ impl Gossip {
             Part::Applied { life, version } => {
                 if life == self.own_table().life().id {
                     self.members.applied(sender, version);
+                    self.review(sender);
                 }
             }
         }
@@ -117,12 +122,13 @@ impl Gossip {
         {
             self.note_change();
         }
+        self.review(owner);
         if !self.members.contains(owner) {
             self.departed.is_absent(owner, now);
         }
         // A joining node neither forwards the records that it gets, nor confirms them without a request.
         if self.look_for_more(sender, delta, now) {
-            self.confirmations.reached(owner, self.tables.get(owner));
+            self.offer_confirmation(owner);
             if let Some(first) = first {
                 self.pass_on(owner, first - 1, now);
             }

@@ -1,3 +1,4 @@
+mod confirmers;
 mod net;
 
 use std::time::Duration;
@@ -209,6 +210,7 @@ fn a_write_over_a_limit_changes_nothing() {
         node.write(changes, now).unwrap_err()
     };
     assert_eq!(refused("", 1), WriteError::Key);
+    assert_eq!(refused("~confirmers", 1), WriteError::Key);
     assert_eq!(refused(&"k".repeat(256), 1), WriteError::Key);
     assert_eq!(refused("k", limits::BODY + 1), WriteError::Body);
     assert_eq!(node.poll_effect(), None);

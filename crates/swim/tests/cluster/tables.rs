@@ -53,7 +53,10 @@ async fn a_write_is_acknowledged_once_all_have_applied_it() {
             }
         });
     }
-    let written = nodes[0].write_and_wait(vec![set("a", "1")]).await.unwrap();
+    let written = nodes[0]
+        .write_and_wait(vec![set("a", "1")], swim::Confirmers::All)
+        .await
+        .unwrap();
     assert_eq!(written.members, 3);
     assert_eq!(
         written.missing,

@@ -7,7 +7,7 @@ use model::NodeName;
 
 use super::SECOND;
 use crate::message::{self, Part};
-use crate::{Body, Effect, Gossip, Settings, Ticket};
+use crate::{Body, Confirmers, Effect, Gossip, Settings, Ticket};
 
 /// Nodes whose messages arrive at once, and which apply changes at once.
 pub(super) struct Net {
@@ -76,8 +76,19 @@ impl Net {
     }
 
     pub(super) fn write_and_ask(&mut self, node: &str, records: &[(&str, &str)]) -> Ticket {
+        self.write_and_ask_some(node, records, Confirmers::All)
+    }
+
+    pub(super) fn write_and_ask_some(
+        &mut self,
+        node: &str,
+        records: &[(&str, &str)],
+        confirmers: Confirmers,
+    ) -> Ticket {
         let now = self.now;
-        let ticket = self.node(node).write_and_ask(changes(records), now);
+        let ticket = self
+            .node(node)
+            .write_and_ask(changes(records), confirmers, now);
         self.deliver();
         ticket.unwrap()
     }
@@ -130,6 +141,17 @@ impl Net {
     fn effect(&mut self) -> Option<(NodeName, Effect)> {
         let mut nodes = self.nodes.iter_mut();
         nodes.find_map(|(name, node)| Some((name.clone(), node.poll_effect()?)))
+    }
+
+    /// The nodes that have sent confirmations.
+    pub(super) fn confirming(&self) -> Vec<String> {
+        let messages = self.sent.iter();
+        let senders = messages.filter_map(|message| {
+            let (sender, parts) = message::read(message).unwrap();
+            let confirms = |part: &Part<'_>| matches!(part, Part::Applied { .. });
+            parts.iter().any(confirms).then(|| sender.to_string())
+        });
+        senders.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// The keys of all records that have been sent.
