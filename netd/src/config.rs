@@ -24,6 +24,7 @@ use dataplane::AttachMethod;
 use dataplane::PortRange;
 use model::spec::LogSpec;
 use model::{NodeName, Sources};
+use topology::cluster::Mesh;
 use tracing_subscriber::filter::Targets;
 
 pub(crate) use args::{Command, command_line};
@@ -59,6 +60,8 @@ pub(crate) struct Config {
     pub(crate) dns: Vec<SocketAddr>,
     /// Empty to allow all clients.
     pub(crate) ingress_from: Sources,
+    /// `routing_mesh`.
+    pub(crate) mesh: Mesh,
     /// `registry_mirror` and `insecure_registry`.
     pub(crate) registries: images::Settings,
     /// `private_addr`: the address to which a NAT translates the advertised one; gossip listens there.
@@ -265,6 +268,13 @@ impl Given {
             dns: self.dns(),
             private_address: self.address("private_addr"),
             ingress_from: self.read("ingress_from", clients).unwrap_or_default(),
+            mesh: self
+                .either(
+                    "routing_mesh",
+                    ("on", Mesh::Served),
+                    ("off", Mesh::NotServed),
+                )
+                .unwrap_or_default(),
             registries: images::Settings {
                 mirrors: self.hosts("registry_mirror"),
                 insecure: self.hosts("insecure_registry"),

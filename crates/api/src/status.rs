@@ -212,13 +212,13 @@ pub struct Repair {
 pub struct Counts {
     /// Networks, the ingress network included.
     pub networks: u64,
-    /// Endpoints in the cluster.
+    /// Endpoints that this node holds: those of its networks, and those behind published ports.
     pub endpoints: u64,
     /// Endpoints on this node.
     pub local_endpoints: u64,
-    /// Services.
+    /// Services that this node holds: those of its networks, and those with published ports.
     pub services: u64,
-    /// Backends behind all services; an endpoint that backs two services counts twice.
+    /// Backends behind these services; an endpoint that backs two services counts twice.
     pub backends: u64,
     /// Published ports.
     pub published_ports: u64,

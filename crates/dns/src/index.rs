@@ -46,7 +46,9 @@ impl Index {
             ..self.clone()
         };
         let (old, new) = (&*self.topology, &*topology);
-        let Changes { tasks, services } = Changes::between(old, new);
+        let Changes {
+            tasks, services, ..
+        } = Changes::between(old, new);
         let tasks = tasks
             .iter()
             .flat_map(|id| [old, new].map(|it| it.tasks.get(id)))

@@ -1,8 +1,10 @@
 use api::{DnsAnswer, DnsCounts, DnsQuestion, DnsRecord, DnsStatus};
 use dns::question::TextAnswer;
+use topology::cluster::Wanted;
 
 use super::endpoint;
 use super::refusal::Refusal;
+use super::snapshot::Snapshot;
 use crate::Handle;
 use dns::server::Unresolved;
 
@@ -28,9 +30,13 @@ pub(crate) async fn show(agent: &Handle, question: &DnsQuestion) -> Result<DnsAn
         "" => USUAL,
         kind => kind,
     };
-    let told = agent
-        .names
-        .resolve(&question.name, kind, from.parse().ok().as_ref());
+    let names = match Snapshot::of(agent) {
+        Ok(snapshot) if from.is_empty() => snapshot.with(vec![Wanted::All]).await?.names(agent),
+        Ok(snapshot) => snapshot.around(&from, Vec::new()).await?.names(agent),
+        // The name server says so itself.
+        Err(_) => agent.names.clone(),
+    };
+    let told = names.resolve(&question.name, kind, from.parse().ok().as_ref());
     let told = told.map_err(|error| match error {
         Unresolved::NothingInForce => Refusal::NoTopology(error.to_string()),
         Unresolved::BadQuestion => Refusal::Unusable(error.to_string()),

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 
 use api::{BackendState, Endpoint};
 use model::EndpointName;
+use topology::cluster::Wanted;
 
 use super::digest::digest;
 use super::lookup::{Named, find};
@@ -12,16 +13,20 @@ use node::agent::Attached;
 
 /// Finds the endpoint that a request names. The name of a slot, as `web.1`, stands for the first endpoint of its task.
 pub(super) async fn named(agent: &Handle, wanted: &str) -> Result<Endpoint, Refusal> {
-    let all = endpoints(agent).await?;
-    let is_of_slot = |endpoint: &&Endpoint| {
-        let slot = endpoint.name.rsplit_once('.').map(|(slot, _)| slot);
-        endpoint.name.split('.').count() == 3
-            && slot.is_some_and(|slot| slot.eq_ignore_ascii_case(wanted))
+    let is_of_slot = |name: &str| {
+        let slot = name.rsplit_once('.').map(|(slot, _)| slot);
+        name.split('.').count() == 3 && slot.is_some_and(|slot| slot.eq_ignore_ascii_case(wanted))
     };
+    let is_named = |name: &EndpointName| name.as_str() == wanted || is_of_slot(name.as_str());
+    let snapshot = Snapshot::for_name(agent, wanted, |topology| {
+        topology.endpoints.keys().any(is_named)
+    });
+    let is_candidate = |name: &EndpointName| is_named(name) || id(name).starts_with(wanted);
+    let all = describe(agent, &snapshot.await?, is_candidate).await;
     // During an update a slot has two tasks.
     let of_slot = all
         .iter()
-        .filter(is_of_slot)
+        .filter(|endpoint| is_of_slot(&endpoint.name))
         .min_by_key(|endpoint| endpoint.state)
         .cloned();
     find(all, wanted).or_else(|refusal| of_slot.ok_or(refusal))
@@ -40,27 +45,40 @@ impl Named for Endpoint {
 }
 
 pub(crate) async fn endpoints(agent: &Handle) -> Result<Vec<Endpoint>, Refusal> {
-    let snapshot = Snapshot::of(agent)?;
+    let snapshot = Snapshot::of(agent)?.with(vec![Wanted::All]).await?;
+    Ok(describe(agent, &snapshot, |_| true).await)
+}
+
+async fn describe(
+    agent: &Handle,
+    snapshot: &Snapshot,
+    is_meant: impl Fn(&EndpointName) -> bool,
+) -> Vec<Endpoint> {
     // Without data plane no endpoint has an interface; the rest is as true as ever.
     let attached = agent.live.attached().await.unwrap_or_default();
-    let services = services(&snapshot);
     let names = snapshot.topology.endpoints.keys();
-    Ok(names
-        .map(|name| endpoint(&snapshot, &attached, &services, name))
-        .collect())
+    let mut services = BTreeMap::from_iter(
+        names
+            .filter(|name| is_meant(name))
+            .map(|name| (name, States::new())),
+    );
+    add_states(snapshot, &mut services);
+    let described = services.into_iter();
+    described
+        .map(|(name, states)| endpoint(snapshot, &attached, states, name))
+        .collect()
 }
 
 fn endpoint(
     snapshot: &Snapshot,
     attached: &Attached,
-    services: &BTreeMap<&EndpointName, States>,
+    service_states: States,
     name: &EndpointName,
 ) -> Endpoint {
     let topology = &snapshot.topology;
     let endpoint = &topology.endpoints[name];
     let task = topology.task_of(endpoint);
     let interface = attached.endpoints.get(name.as_str());
-    let service_states = services.get(name).cloned().unwrap_or_default();
     Endpoint {
         id: id(name),
         name: name.to_string(),
@@ -88,18 +106,15 @@ fn endpoint(
 /// Backend state of an endpoint, by service name.
 type States = BTreeMap<String, BackendState>;
 
-/// The services of each endpoint that has any.
-fn services(snapshot: &Snapshot) -> BTreeMap<&EndpointName, States> {
-    let mut services: BTreeMap<_, States> = BTreeMap::new();
-    for (service, it) in &snapshot.topology.services {
-        for backend in &it.endpoints {
-            services
-                .entry(&backend.endpoint)
-                .or_default()
-                .insert(service.to_string(), backend_state(backend.state));
+/// Adds the services of these endpoints.
+fn add_states(snapshot: &Snapshot, endpoints: &mut BTreeMap<&EndpointName, States>) {
+    for (name, service) in &snapshot.topology.services {
+        for backend in &service.endpoints {
+            if let Some(states) = endpoints.get_mut(&backend.endpoint) {
+                states.insert(name.to_string(), backend_state(backend.state));
+            }
         }
     }
-    services
 }
 
 /// Twelve hexadecimal digits, the same on every node.

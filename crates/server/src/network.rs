@@ -274,6 +274,21 @@ fn members(snapshot: &Snapshot) -> BTreeMap<u32, Members> {
             network.services.push(name.to_string());
         }
     }
+    for (name, network) in &topology.networks {
+        let records = snapshot.state.records.as_ref();
+        let published = records.and_then(|records| records.published_on(name));
+        if let Some(names) = published.filter(|_| !is_local(name)) {
+            let [endpoints, services] =
+                names.map(|names| names.into_iter().map(str::to_owned).collect());
+            members.insert(
+                network.vni.get(),
+                Members {
+                    endpoints,
+                    services,
+                },
+            );
+        }
+    }
     let Some(ingress) = &topology.ingress else {
         return members;
     };

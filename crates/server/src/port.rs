@@ -2,6 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Port, PortMode};
 use model::{Protocol, PublishMode, ServiceName};
+use topology::cluster::Wanted;
 use topology::{FrontendKind, Published, Scope, Service, Topology};
 
 use super::refusal::Refusal;
@@ -10,7 +11,10 @@ use crate::Handle;
 use node::agent::{Flow, FlowState};
 
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<Port>, Refusal> {
-    let snapshot = Snapshot::of(agent)?;
+    let mut snapshot = Snapshot::of(agent)?;
+    if !snapshot.topology.serves_mesh {
+        snapshot = snapshot.with(vec![Wanted::All]).await?;
+    }
     let topology = &snapshot.topology;
     let flows = agent.live.flows().await.ok();
     let active = flows.map(|flows| active(topology, &flows));

@@ -9,7 +9,7 @@ use dataplane::trace::Packet;
 
 use super::refusal::Refusal;
 use super::snapshot::Snapshot;
-use super::trace::start::{Ends, ends};
+use super::trace::start::{self, Ends, ends};
 use super::trace::{PathFormatter, shown};
 use crate::Handle;
 use model::chain;
@@ -33,8 +33,8 @@ pub(crate) async fn watch(
     question: &TraceQuestion,
     timeout: Duration,
 ) -> Result<Watched, Refusal> {
-    let snapshot = Snapshot::of(agent)?;
-    let ends = ends(&snapshot, &agent.names, question)?;
+    let snapshot = start::snapshot(agent, question).await?;
+    let ends = ends(&snapshot, &snapshot.names(agent), question)?;
     let client = ProbeFilter {
         protocol: ends.protocol,
         addresses: ends.own,
@@ -58,8 +58,8 @@ pub(crate) async fn send(
     question: &TraceQuestion,
     timeout: Duration,
 ) -> Result<ProbeSent, Refusal> {
-    let snapshot = Snapshot::of(agent)?;
-    let ends = ends(&snapshot, &agent.names, question)?;
+    let snapshot = start::snapshot(agent, question).await?;
+    let ends = ends(&snapshot, &snapshot.names(agent), question)?;
     if ends.node != snapshot.state.node {
         return Err(Refusal::Unusable(format!(
             "{} is on node {}, not on {}",

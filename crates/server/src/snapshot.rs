@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use model::{PerFamily, ServiceId};
+use model::{EndpointName, PerFamily, ServiceId};
 use topology::Topology;
+use topology::cluster::Wanted;
 
 use super::refusal::Refusal;
 use crate::Handle;
@@ -16,7 +17,7 @@ pub(super) const INGRESS: &str = model::NetworkName::INGRESS;
 pub(super) struct Snapshot {
     /// The state.
     pub(super) state: Arc<State>,
-    /// The topology in force.
+    /// The topology in force, with the objects that [`Snapshot::with`] has added.
     pub(super) topology: Arc<Topology>,
 }
 
@@ -32,6 +33,65 @@ impl Snapshot {
             )));
         };
         Ok(Self { state, topology })
+    }
+
+    /// The topology in force with objects that this node need not hold, from the records of their nodes.
+    pub(super) async fn with(self, wanted: Vec<Wanted>) -> Result<Self, Refusal> {
+        let Some(records) = self.state.records.clone() else {
+            return Ok(self);
+        };
+        let Self { state, topology } = self;
+        let mut topology = Topology::clone(state.topology.as_ref().unwrap_or(&topology));
+        let joining = tokio::task::spawn_blocking(move || {
+            records.add_to(&mut topology, &wanted);
+            Arc::new(topology)
+        });
+        let topology = joining.await.map_err(|error| {
+            Refusal::Failed(format!("join the records of other nodes: {error}"))
+        })?;
+        Ok(Self { state, topology })
+    }
+
+    /// The agent now, with the objects of the `typed` name. If these lack what `is_found` looks for, it has all objects:
+    /// the text may be an ID, or differ in case.
+    pub(super) async fn for_name(
+        agent: &Handle,
+        typed: &str,
+        is_found: impl Fn(&Topology) -> bool,
+    ) -> Result<Self, Refusal> {
+        let named = vec![Wanted::Named(typed.to_owned())];
+        let snapshot = Self::of(agent)?.with(named).await?;
+        if is_found(&snapshot.topology) {
+            return Ok(snapshot);
+        }
+        snapshot.with(vec![Wanted::All]).await
+    }
+
+    /// Adds the task of an endpoint with all its networks, and `more`.
+    pub(super) async fn around(
+        self,
+        endpoint: &str,
+        mut more: Vec<Wanted>,
+    ) -> Result<Self, Refusal> {
+        more.push(Wanted::Named(endpoint.to_owned()));
+        let snapshot = self.with(more.clone()).await?;
+        let topology = &snapshot.topology;
+        let name = endpoint.parse::<EndpointName>().ok();
+        let own = name.and_then(|name| topology.endpoints.get(&name));
+        let siblings = own
+            .into_iter()
+            .flat_map(|own| &topology.task_of(own).endpoints);
+        let networks = siblings.filter_map(|name| topology.endpoints[name].network.as_ref());
+        more.extend(networks.map(|network| Wanted::Network(network.to_string())));
+        snapshot.with(more).await
+    }
+
+    /// The name server's view of this topology.
+    pub(super) fn names(&self, agent: &Handle) -> dns::server::Lookup {
+        match self.state.records {
+            Some(_) => agent.names.within(&self.topology),
+            None => agent.names.clone(),
+        }
     }
 }
 

@@ -204,7 +204,7 @@ fn counts(state: &agent::State, kernel: &Kernel) -> Counts {
     let local = |endpoint: &&topology::Endpoint| endpoint.task.node == state.node;
     let services = || topology.services.values();
     counts.networks = (topology.networks.len() + usize::from(topology.ingress.is_some())) as u64;
-    counts.endpoints = topology.endpoints.len() as u64;
+    counts.endpoints = (topology.endpoints.len() + topology.thin_endpoints.len()) as u64;
     counts.local_endpoints = topology.endpoints.values().filter(local).count() as u64;
     counts.services = topology.services.len() as u64;
     counts.backends = services().map(|it| it.endpoints.len() as u64).sum();

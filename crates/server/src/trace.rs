@@ -14,11 +14,12 @@ use node::agent::TraceOrigin;
 pub(super) mod start;
 
 pub(crate) async fn show(agent: &Handle, question: &TraceQuestion) -> Result<Trace, Refusal> {
-    let snapshot = Snapshot::of(agent)?;
-    let start = if question.from.is_empty() {
-        first(&snapshot, &agent.names, question)?
+    let (snapshot, start) = if question.from.is_empty() {
+        let snapshot = start::snapshot(agent, question).await?;
+        let start = first(&snapshot, &snapshot.names(agent), question)?;
+        (snapshot, start)
     } else {
-        arriving(question)?
+        (Snapshot::of(agent)?, arriving(question)?)
     };
     let name = format!("{} -> {}", question.source, question.destination);
     let (place, packet) = match start {
@@ -231,6 +232,11 @@ impl<'a> PathFormatter<'a> {
             let mut tasks = topology.tasks.values();
             let has = |it: &&topology::Task| it.ingress.iter().any(|own| *own == address);
             tasks.find(has)?.endpoints.first()
+        });
+        let name = name.or_else(|| {
+            let mut thin = topology.thin_endpoints.iter();
+            let found = thin.find(|(_, thin)| thin.ingress.iter().any(|own| *own == address));
+            Some(found?.0)
         });
         name.map_or_else(|| address.to_string(), ToString::to_string)
     }

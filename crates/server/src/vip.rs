@@ -3,6 +3,7 @@ use std::net::SocketAddr;
 
 use api::{Backend, PublishedPort, Vip, VipPort};
 use model::{BackendId, ServiceName};
+use topology::cluster::Wanted;
 use topology::{FrontendKind, Service, Topology};
 
 use super::lookup::{Named, find};
@@ -17,8 +18,12 @@ use node::agent::BackendLoad;
 type Loads = Option<BTreeMap<u32, BackendLoad>>;
 
 pub(crate) async fn show(agent: &Handle, name: &str) -> Result<Vip, Refusal> {
-    let snapshot = Snapshot::of(agent)?;
     let loads = agent.live.loads().await.ok();
+    let snapshot = Snapshot::for_name(agent, name, |topology| {
+        name.parse()
+            .is_ok_and(|name: ServiceName| topology.services.contains_key(&name))
+    });
+    let snapshot = snapshot.await?;
     // Shares are expensive: only those of candidates are computed.
     let services = snapshot.topology.services.iter();
     let services =
@@ -40,7 +45,7 @@ impl Named for Vip {
 }
 
 pub(crate) async fn vips(agent: &Handle) -> Result<Vec<Vip>, Refusal> {
-    let snapshot = Snapshot::of(agent)?;
+    let snapshot = Snapshot::of(agent)?.with(vec![Wanted::All]).await?;
     let loads = agent.live.loads().await.ok();
     let services = snapshot.topology.services.iter();
     Ok(services
@@ -112,14 +117,14 @@ fn order(topology: &Topology, id: BackendId) -> impl Ord {
 
 fn backend(topology: &Topology, loads: &Loads, id: BackendId, share: f64) -> Backend {
     let backend = &topology.backends[&id];
-    let endpoint = &topology.endpoints[&backend.endpoint];
+    let node = topology.node_of(&backend.endpoint);
     let load = loads
         .as_ref()
         .map(|loads| loads.get(&id.get()).copied().unwrap_or_default());
     Backend {
         id: format!("{:08x}", id.get()),
         endpoint: backend.endpoint.to_string(),
-        node: endpoint.task.node.to_string(),
+        node: node.map(ToString::to_string).unwrap_or_default(),
         address: backend.port.map_or_else(
             || backend.address.to_string(),
             |port| SocketAddr::new(backend.address, port.get()).to_string(),

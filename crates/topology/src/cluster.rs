@@ -6,28 +6,33 @@
 //! later one is refused by its own node, whatever the names are. Backends of dead nodes get no new connections, but a
 //! service never loses its last backends.
 //!
-//! [`join`] defines the result. [`Store`] gets the same one by joining only the records that a change can affect.
+//! [`join`] defines the result. [`Store`] gets the same one by joining only the records that a change can affect, and can
+//! keep just the part of it that one node needs.
 
+mod base;
 mod claims;
 mod joined;
 mod marks;
 mod numbers;
 mod owners;
+mod slice;
 mod sources;
 mod steering;
 mod store;
 #[cfg(test)]
 mod tests;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
 use model::{Failure, NodeName, Port};
-use numbers::NumberIndex;
+use numbers::ServiceNumbers;
 pub use owners::{OwnerState, Owners, RecordMap};
 use sources::Sources;
-pub use store::Store;
+pub use store::{Store, Wanted};
+pub use view::Mesh;
 
 pub use crate::object::RecordName;
 use crate::validate::validate_noting_allocation;
@@ -67,7 +72,7 @@ pub fn join(owners: &[Owner<'_>], data_path_port: Port) -> Cluster {
 /// The result of a join, with all that the store needs to combine it with others.
 struct Resolution {
     cluster: Cluster,
-    numbers: NumberIndex,
+    numbers: ServiceNumbers,
     /// Whether records that share no claim may have affected each other, as by the allocation of an address.
     is_entangled: bool,
 }
@@ -98,7 +103,7 @@ fn resolve(owners: &[Owner<'_>], data_path_port: Port) -> Resolution {
         }
     };
     // Replaced backends keep their numbers from others.
-    let numbers = NumberIndex::of(&topology);
+    let numbers = ServiceNumbers::of(&topology);
     topology.steering = steering::join(owners);
     marks::mark(&mut topology, owners);
     marks::remove_replaced(&mut topology, owners);

@@ -25,6 +25,6 @@ pub use problem::{OtherRange, Position, ProblemKind};
 pub use topology::{
     Backend, BackendKind, Changes, Endpoint, Frontend, FrontendKind, HOSTNAME_LENGTH, Ingress,
     LocalBlocks, LocalInterface, LocalInterfaces, Network, Node, Published, Scope, Service, Slot,
-    Task, TaskId, Topology, owner, service_identity,
+    Task, TaskId, ThinEndpoint, Topology, owner, service_identity,
 };
 pub use validate::{NAMESPACES, Place, complete, validate};

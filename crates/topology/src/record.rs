@@ -74,6 +74,7 @@ const PARTS: [&str; 6] = [
     targets::TARGETS,
 ];
 pub(crate) const ENDPOINT: &str = "endpoint/";
+pub(crate) const NETWORK: &str = "network/";
 pub(crate) const SERVICE: &str = "service/";
 
 /// Cuts a node's file, completed by [`crate::complete`], into records.
@@ -143,19 +144,28 @@ pub(crate) fn of_object<'a>(
 ) -> Vec<(&'a str, &'a Arc<[u8]>)> {
     let mut found = Vec::from_iter(records.get_key_value(key));
     if let Some(name) = key.strip_prefix(SERVICE) {
-        let keys = PARTS.map(|it| [it, name].concat());
-        found.extend(
-            keys.iter()
-                .filter_map(|it| records.get_key_value(it.as_str())),
-        );
-        let spans = records.range::<_, str>((Included(spans::SPANS), Unbounded));
-        let spans = spans.take_while(|(it, _)| it.starts_with(spans::SPANS));
-        found.extend(spans.filter(|(it, _)| object(it) == key));
+        let mut part = String::with_capacity(2 * key.len());
+        for prefix in PARTS {
+            part.clear();
+            part.extend([prefix, name]);
+            found.extend(records.get_key_value(part.as_str()));
+        }
+        let spans = keys_with_prefix(records, spans::SPANS).filter(|span| object(span) == key);
+        found.extend(spans.filter_map(|span| records.get_key_value(span)));
     }
     found
         .into_iter()
         .map(|(key, body)| (&**key, body))
         .collect()
+}
+
+pub(crate) fn keys_with_prefix<'a>(
+    records: &'a RecordMap,
+    prefix: &'a str,
+) -> impl Iterator<Item = &'a Arc<str>> {
+    let range = records.range::<_, str>((Included(prefix), Unbounded));
+    let keys = range.map(|(key, _)| key);
+    keys.take_while(move |key| key.starts_with(prefix))
 }
 
 /// Moves the ports with restricted clients out of a service, into a record of their own.
@@ -265,6 +275,9 @@ pub fn join(records: &BTreeMap<String, Arc<[u8]>>) -> Topology {
     }
     file
 }
+
+/// The key of an empty record in the table of a node that does not serve the routing mesh. No join reads it.
+pub const NO_MESH: &str = "no-mesh";
 
 /// The key of the record about the node itself.
 pub const NODE: &str = "node";

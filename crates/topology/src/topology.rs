@@ -25,8 +25,8 @@ pub use changes::Changes;
 pub use interfaces::{LocalBlocks, LocalInterface, LocalInterfaces};
 pub use naming::{HOSTNAME_LENGTH, Slot, service_identity};
 
-/// The whole cluster. Made by [`crate::validate`] and [`Topology::add_local`] only, so what it says of itself holds: keys of
-/// one map that stand in another exist, and no two of anything share an address.
+/// The whole cluster, or the part of it that [one node holds](crate::cluster::Store::of_node). Only this crate makes one,
+/// so what it says of itself holds: keys of one map that stand in another exist, and no two of anything share an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topology {
     /// UDP port of VXLAN on every node.
@@ -43,6 +43,8 @@ pub struct Topology {
     pub networks: OrdMap<NetworkName, Network>,
     /// The attachments of tasks to networks.
     pub endpoints: OrdMap<EndpointName, Endpoint>,
+    /// The endpoints behind published ports whose tasks the node does not hold. None is in [`Self::endpoints`].
+    pub thin_endpoints: OrdMap<EndpointName, ThinEndpoint>,
     /// The tasks that the endpoints belong to.
     pub tasks: OrdMap<TaskId, Task>,
     /// The services.
@@ -53,6 +55,8 @@ pub struct Topology {
     pub steering: Steering,
     /// The managers' record of the ports that bypass the host's firewall. The node adds it, as it adds its containers.
     pub bypasses: Bypasses,
+    /// Whether the node answers the ports of the routing mesh. If not, it lacks the backends of most of them.
+    pub serves_mesh: bool,
 }
 
 /// The service or container to which an entry of [`Topology::services`] belongs. The entries of containers, and those for the ports
@@ -158,12 +162,21 @@ pub struct Endpoint {
     pub aliases: Arc<[Alias]>,
 }
 
+/// As much of another node's endpoint as a published port needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ThinEndpoint {
+    /// The node of its task.
+    pub node: NodeName,
+    /// The task's addresses in the ingress network, if this is the task's first endpoint.
+    pub ingress: PerFamily<IpAddr>,
+}
+
 /// A service: what backends do together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
     /// Its number.
     pub id: ServiceId,
-    /// The network of its VIPs and backends; `None` for one that only publishes ports.
+    /// The network of its VIPs and backends; `None` for one that only publishes ports, or of which the node holds only these.
     pub network: Option<NetworkName>,
     /// More names that it goes by in its network.
     pub aliases: Arc<[Alias]>,
@@ -271,7 +284,7 @@ pub enum FrontendKind {
 pub struct Backend {
     /// The service.
     pub service: ServiceName,
-    /// The endpoint.
+    /// The endpoint. That of a published port may be a [`ThinEndpoint`].
     pub endpoint: EndpointName,
     /// Which side of the service it serves, and so in which network `address` is.
     pub kind: BackendKind,
@@ -306,11 +319,13 @@ impl Topology {
             nodes: OrdMap::new(),
             networks: OrdMap::new(),
             endpoints: OrdMap::new(),
+            thin_endpoints: OrdMap::new(),
             tasks: OrdMap::new(),
             services: OrdMap::new(),
             backends: OrdMap::new(),
             steering: Steering::default(),
             bypasses: Bypasses::default(),
+            serves_mesh: true,
         }
     }
 
@@ -335,6 +350,12 @@ impl Topology {
         }
     }
 
+    /// Whether the node whose topology this is answers a published port, as far as its name and its settings say.
+    #[must_use]
+    pub fn answers(&self, node: &NodeName, scope: &Scope) -> bool {
+        scope.includes(node) && (self.serves_mesh || scope.mode == PublishMode::Host)
+    }
+
     /// The tasks of one node.
     pub fn tasks_on<'a>(
         &'a self,
@@ -353,6 +374,14 @@ impl Topology {
     #[must_use]
     pub fn network_of(&self, home: Option<&NetworkName>) -> Option<&Network> {
         self.networks.get(home?)
+    }
+
+    /// The node of an endpoint, whether that is thin or not.
+    #[must_use]
+    pub fn node_of(&self, name: &EndpointName) -> Option<&NodeName> {
+        let whole = self.endpoints.get(name);
+        let node = whole.map(|endpoint| &endpoint.task.node);
+        node.or_else(|| Some(&self.thin_endpoints.get(name)?.node))
     }
 
     /// The task of an endpoint.

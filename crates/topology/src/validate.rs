@@ -29,7 +29,7 @@ use model::{Failure, Line, Port};
 pub use endpoints::NAMESPACES;
 pub use local::{Place, complete};
 pub(crate) use networks::own_addresses;
-pub(crate) use numbers::Numbers;
+pub(crate) use numbers::{Numbers, backend_label, service_label};
 use report::Report;
 
 use crate::raw::Field;

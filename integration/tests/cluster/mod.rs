@@ -32,6 +32,7 @@ mod traffic;
 mod trust;
 mod under_load;
 mod upkeep;
+mod views;
 mod volumes;
 pub(crate) mod writes;
 

@@ -19,7 +19,7 @@ use model::{EndpointName, Failure, NodeName};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use topology::cluster::RecordName;
+use topology::cluster::{Mesh, RecordName};
 use topology::{LocalConflict, LocalPart, Topology};
 use tracing::warn;
 
@@ -130,27 +130,8 @@ impl NodeAgent {
         local: Arc<LocalPart>,
         reports: mpsc::Sender<Resolved>,
     ) -> Self {
-        let load = Load {
-            file: config.topology.clone(),
-            loaded_at: None,
-            generation: 0,
-            errors: Vec::new(),
-        };
-        let since = SystemTime::now();
-        let state = State {
-            node: config.node.clone(),
-            since,
-            load: load.clone(),
-            refusals: Vec::new(),
-            is_idle: config.source.is_managed(),
-            failure: String::new(),
-            topology: None,
-            conflicts: Arc::default(),
-            applied: None,
-            problems: Vec::new(),
-            rejections: Arc::default(),
-            audit: Audit::default(),
-        };
+        let state = first_state(&config);
+        let (load, since) = (state.load.clone(), state.since);
         let policies = Policies::load(&config.state_dir);
         let outbound = OutboundAddresses::load(&config.state_dir);
         let observer = Observer {
@@ -168,6 +149,7 @@ impl NodeAgent {
                 answered: BTreeSet::new(),
                 underlay: None,
                 clients: config.ingress_from.clone(),
+                serves_mesh: config.mesh == Mesh::Served,
                 is_leaving: false,
             }),
             edge,
@@ -530,5 +512,29 @@ impl NodeAgent {
         } else {
             due
         }
+    }
+}
+
+/// The state before the first pass.
+fn first_state(config: &Config) -> State {
+    State {
+        node: config.node.clone(),
+        since: SystemTime::now(),
+        load: Load {
+            file: config.topology.clone(),
+            loaded_at: None,
+            generation: 0,
+            errors: Vec::new(),
+        },
+        refusals: Vec::new(),
+        is_idle: config.source.is_managed(),
+        failure: String::new(),
+        topology: None,
+        records: None,
+        conflicts: Arc::default(),
+        applied: None,
+        problems: Vec::new(),
+        rejections: Arc::default(),
+        audit: Audit::default(),
     }
 }

@@ -47,6 +47,8 @@ pub(super) struct Peers {
     place: Place,
     feed: Feed,
     pub(super) store: Store,
+    /// The store as of the last topology that the kernel has taken.
+    applied_store: Option<Arc<Store>>,
     taken: gateway::Taken,
     /// The last valid file; until there is one, the records that this node published before the
     /// restart.
@@ -65,8 +67,8 @@ pub(super) struct Peers {
     departs: bool,
     /// Endpoints that the kernel does not have.
     unattached: BTreeSet<String>,
-    /// Callers waiting for all nodes to apply the next update.
-    asking: Vec<oneshot::Sender<Acknowledgement>>,
+    /// Callers waiting for other nodes to apply the next update, each with those nodes.
+    asking: Vec<(oneshot::Sender<Acknowledgement>, Confirmers)>,
     /// Updates being published for waiting callers.
     telling: JoinSet<Result<(), PublishError>>,
     /// `None` when everything is to be joined anew.
@@ -113,6 +115,12 @@ impl Peers {
     /// Handle to the members and their state.
     pub(super) fn cluster(&self) -> Cluster {
         self.cluster.clone()
+    }
+
+    /// The records behind the topology that is in force, or behind the first one that is to be.
+    pub(super) fn applied_store(&self) -> Arc<Store> {
+        let applied = self.applied_store.clone();
+        applied.unwrap_or_else(|| Arc::new(self.store.clone()))
     }
 
     /// Reads the file of this node. One with mistakes changes nothing.
@@ -196,9 +204,21 @@ impl Peers {
         let asking = self
             .pending_drains
             .note(&self.wanted.records, &next.records);
-        self.asking.extend(asking);
+        if let Some((ack, leaving)) = asking {
+            let clients = self.clients(&self.wanted.records, |name| leaving.contains(name));
+            self.asking.push((ack, clients));
+        }
         self.wanted = next;
         self.compose();
+    }
+
+    /// The nodes that may send to some endpoints of these records. Without managers, every node holds every endpoint.
+    fn clients(&self, records: &OwnRecords, is_meant: impl Fn(&str) -> bool) -> Confirmers {
+        if self.memory.has_managers {
+            records.clients(is_meant)
+        } else {
+            Confirmers::All
+        }
     }
 
     fn compose(&mut self) {
@@ -270,8 +290,8 @@ impl Peers {
         true
     }
 
-    /// Drains an endpoint of this node, or returns it to service. `ack` completes when all nodes
-    /// have applied it.
+    /// Drains an endpoint of this node, or returns it to service. `ack` completes when all nodes that
+    /// may send to the endpoint have applied it.
     ///
     /// # Errors
     /// When this node has no such endpoint, or the wish cannot be written down.
@@ -288,14 +308,15 @@ impl Peers {
             });
         }
         self.drains.set(endpoint, state)?;
-        self.asking.push(ack);
+        let clients = self.clients(&self.own.records, |name| name == endpoint);
+        self.asking.push((ack, clients));
         Ok(())
     }
 
     /// Has all endpoints drain: the node is about to leave. Returns how many of them back a service.
     pub(super) fn depart(&mut self, ack: oneshot::Sender<Acknowledgement>) -> usize {
         self.departs = true;
-        self.asking.push(ack);
+        self.asking.push((ack, Confirmers::All));
         let backends = self.own.records.backends().into_iter();
         let endpoints: BTreeSet<_> = backends.map(|(_, endpoint)| endpoint).collect();
         endpoints.len()
@@ -371,6 +392,7 @@ impl Peers {
             return;
         };
         self.is_in_force = true;
+        self.applied_store = Some(Arc::new(self.store.clone()));
         self.cluster.applied(joined.mark);
         if self.unattached != *unattached {
             self.unattached.clone_from(unattached);
@@ -488,10 +510,12 @@ fn take_oversized(records: &mut Records, node: &NodeName) -> Vec<Failure<RecordN
 async fn ask(
     cluster: &Cluster,
     changes: Vec<Change>,
-    asking: Vec<oneshot::Sender<Acknowledgement>>,
+    asking: Vec<(oneshot::Sender<Acknowledgement>, Confirmers)>,
 ) -> Result<(), WriteError> {
-    let known = cluster.write_and_wait(changes, Confirmers::All).await?;
-    for ack in asking {
+    let needed = asking.iter().map(|(_, confirmers)| confirmers);
+    let confirmers = needed.fold(Confirmers::with([]), Confirmers::or);
+    let known = cluster.write_and_wait(changes, confirmers).await?;
+    for (ack, _) in asking {
         // The caller may have stopped waiting.
         let _ = ack.send(known.clone());
     }

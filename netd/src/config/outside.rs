@@ -78,6 +78,7 @@ impl Given {
                 "dns_address",
                 "api_address",
                 "ui_address",
+                "routing_mesh",
             ] {
                 self.wrong(key, "needs cluster mode, which has managers");
             }

@@ -39,6 +39,7 @@ const GUIDES: &[(&str, &str)] = &[
     ("../operate/operations.md#state-directory", "instance state_dir"),
     ("../network/performance.md#masquerading-in-ebpf", "masquerade masquerade_ports"),
     ("../network/ports.md#who-may-connect", "ingress_from"),
+    ("../network/ports.md#keep-a-node-out-of-the-routing-mesh", "routing_mesh"),
     ("../applications/services.md#generic-resources", "generic_resources"),
     ("../internals/topology.md", "static"),
     ("../operate/ui.md#for-a-team", "ui_address ui_tls"),

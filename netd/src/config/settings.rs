@@ -69,6 +69,8 @@ pub(super) const SETTINGS: &[Setting] = &[
     setting("ingress_from", Text, "PREFIX,…")
         .help("Up to 64 client prefixes that may connect to published ports through this node, comma-separated \
                [default: all]"),
+    setting("routing_mesh", Text, "on|off").default("on")
+        .help("Whether this node answers the published ports of the routing mesh; tasks on it are backends either way"),
     setting("address_hook", Text, "PATH")
         .help("Program that tells a cloud where a floating address is; it is run with `take` or `release` and the \
                address"),

@@ -69,6 +69,9 @@ impl Part<'_> {
         {
             self.add_task(id, task, &mut entries);
         }
+        for name in &objects.thin_endpoints {
+            self.add_thin_endpoint(name, &mut entries);
+        }
         for (name, service) in objects
             .services
             .iter()
@@ -178,6 +181,20 @@ impl Part<'_> {
         desired.gateways.insert(id.namespace.clone(), gateway);
         if let Some(settings) = bridge {
             add_link_local(id, interface, BRIDGE, settings, desired);
+        }
+    }
+
+    fn add_thin_endpoint(&self, name: &EndpointName, desired: &mut Desired) {
+        let (Some(thin), Some(ingress)) = (
+            self.topology.thin_endpoints.get(name),
+            &self.topology.ingress,
+        ) else {
+            return;
+        };
+        for address in thin.ingress.iter() {
+            let location = Location::Node(self.topology.nodes[&thin.node].address);
+            let key = (net(ingress.vni), *address);
+            desired.endpoints.insert(key, Endpoint { location });
         }
     }
 
@@ -308,7 +325,7 @@ impl Part<'_> {
     ) -> Vec<IpAddr> {
         let scope = &frontend.scope;
         let is_idle = scope.mode == PublishMode::Host && backends.is_empty();
-        if is_idle || !scope.includes(self.node) {
+        if is_idle || !self.topology.answers(self.node, scope) {
             return Vec::new();
         }
         if scope.addresses.is_empty() {

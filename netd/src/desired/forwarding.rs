@@ -141,7 +141,7 @@ impl Forwarding {
         let eligible = self.input.1.nodes.get(&address).into_iter().flatten();
         let eligible = eligible.map(NodeName::as_str).collect();
         let services = self.ports(part, address).map(|(name, frontend, port)| {
-            let nodes = frontend.backends.iter().map(|id| node_of(part, *id));
+            let nodes = frontend.backends.iter().filter_map(|id| node_of(part, *id));
             HostService {
                 name: owner(name),
                 ports: vec![port],
@@ -186,9 +186,9 @@ fn covers(frontend: &Frontend, address: IpAddr) -> bool {
         && (stated.is_empty() || stated.iter().any(is_meant))
 }
 
-fn node_of<'a>(part: &Part<'a>, backend: BackendId) -> &'a NodeName {
+fn node_of<'a>(part: &Part<'a>, backend: BackendId) -> Option<&'a NodeName> {
     let endpoint = &part.topology.backends[&backend].endpoint;
-    &part.topology.endpoints[endpoint].task.node
+    part.topology.node_of(endpoint)
 }
 
 /// The best tier of a frontend, with the clients that its node admits, and the backends of all nodes that admit the same.
@@ -198,7 +198,7 @@ fn select(
     clients_of_nodes: &BTreeMap<NodeName, Sources>,
 ) -> Option<(Tier, Sources, Vec<BackendId>)> {
     let ranked = Vec::from_iter(frontend.backends.iter().filter_map(|id| {
-        let node = node_of(part, *id);
+        let node = node_of(part, *id)?;
         let is_ready = part.topology.backends[id].state == BackendState::Ready;
         let tier = match (is_ready, node == part.node) {
             (true, true) => Tier::Local,

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use crate::question::{self, TextAnswer};
 use crate::{Channel, Verdict};
 use model::EndpointName;
+use tokio::sync::watch;
+use topology::Topology;
 
 use super::client::IndexReceiver;
 use super::counts::{Counters, Counts};
@@ -34,6 +36,17 @@ impl Lookup {
     /// Returns the query counters.
     pub fn counts(&self) -> Counts {
         self.counters.snapshot()
+    }
+
+    /// The same with the names of another topology, which has networks that this node does not hold.
+    #[must_use]
+    pub fn within(&self, topology: &Arc<Topology>) -> Self {
+        let index = self.said.borrow().clone();
+        let index = index.map(|index| Arc::new(index.updated(topology.clone())));
+        Self {
+            said: watch::channel(index).1,
+            counters: self.counters.clone(),
+        }
     }
 
     /// Resolves a name as the task of an endpoint would, on whichever node that is; without one, as

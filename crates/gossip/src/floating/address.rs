@@ -238,6 +238,9 @@ impl Address {
             (self.known_since, self.was_cut_off) = (round.now, true);
         })?;
         let link_fault = self.check_link(spec, &interface, round, peers)?;
+        if !round.wanted.serves_mesh {
+            return Err(Stance::Unfit("its setting routing_mesh is off".to_owned()));
+        }
 
         let is_holder = self.claim.is_holder();
         let is_ready = round.wanted.answered.contains(&self.address) && round.nodes.offer.is_some();

@@ -52,6 +52,8 @@ pub struct Wanted {
     pub underlay: Option<IpAddr>,
     /// The setting `ingress_from`.
     pub clients: Sources,
+    /// The setting `routing_mesh`.
+    pub serves_mesh: bool,
     /// Whether the node is about to leave the cluster. It then counts as drained.
     pub is_leaving: bool,
 }

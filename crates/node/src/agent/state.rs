@@ -29,6 +29,8 @@ pub struct State {
     /// The last topology that was free of errors: what the kernel has, or is being brought to.
     /// `None` until there was one.
     pub topology: Option<Arc<Topology>>,
+    /// The records of all nodes, which have the objects that the topology leaves out; `None` without gossip.
+    pub records: Option<Arc<topology::cluster::Store>>,
     /// Which containers of this node have no place beside the topology, and why.
     pub conflicts: Arc<BTreeMap<EndpointName, LocalConflict>>,
     /// The data plane's report from its last apply; `None` until one succeeded.

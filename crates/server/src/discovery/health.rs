@@ -81,11 +81,11 @@ fn ready_tasks<'a>(
         .peekable();
     frontends.peek()?;
     let tasks = frontends
-        .filter(|it| it.scope.nodes.is_empty() || it.scope.nodes.contains(node))
+        .filter(|frontend| topology.answers(node, &frontend.scope))
         .flat_map(|it| &it.backends)
         .map(|id| &topology.backends[id])
         .filter(|it| it.state == BackendState::Ready && it.weight > 0)
-        .map(|it| &topology.endpoints[&it.endpoint].task)
+        .filter_map(|backend| Some(&topology.endpoints.get(&backend.endpoint)?.task))
         .filter(|it| it.node == *node);
     Some(tasks.collect())
 }

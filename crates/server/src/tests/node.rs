@@ -221,6 +221,7 @@ fn state(dir: &Path) -> State {
         is_idle: false,
         failure: String::new(),
         topology: Some(Arc::new(topology())),
+        records: None,
         conflicts: Arc::default(),
         applied: Some(Applied {
             firewall: None,

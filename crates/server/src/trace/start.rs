@@ -7,11 +7,13 @@ use api::TraceQuestion;
 use dataplane::trace::Packet;
 use dns::server::Lookup;
 use model::{EndpointName, NodeName, PerFamily};
+use topology::cluster::Wanted;
 use topology::{Endpoint, Node, Topology};
 
 use super::super::refusal::Refusal;
 use super::super::snapshot::Snapshot;
 use super::{number, place};
+use crate::Handle;
 use node::agent::TraceOrigin;
 
 /// A port that clients are given for a while: any would do.
@@ -47,6 +49,26 @@ pub(crate) struct Ends {
     pub(crate) port: u16,
     /// Address that the sender dials.
     pub(crate) target: SocketAddr,
+}
+
+/// The agent now, with the objects that a question is about: this node may hold neither the source nor the destination.
+pub(crate) async fn snapshot(
+    agent: &Handle,
+    question: &TraceQuestion,
+) -> Result<Snapshot, Refusal> {
+    let (host, _) = split(&question.destination).unwrap_or_default();
+    let wanted = [question.source.as_str(), host].map(|typed| match typed.parse() {
+        Ok(address) => Wanted::Address(address),
+        Err(_) => Wanted::Named(typed.to_owned()),
+    });
+    let named = Snapshot::of(agent)?.with(wanted.to_vec()).await?;
+    let endpoint = match source(&named.topology, question) {
+        Ok(Source::Task(name, _)) => name.to_string(),
+        Ok(Source::Node(..) | Source::Outside(_)) => return Ok(named),
+        // The name may differ in case.
+        Err(_) => return named.with(vec![Wanted::All]).await,
+    };
+    named.around(&endpoint, wanted.to_vec()).await
 }
 
 /// Resolves the source and destination of a probe.

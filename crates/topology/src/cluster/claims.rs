@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use model::NodeName;
+use model::persistent::OrdMap;
 use xxhash_rust::xxh64::Xxh64;
 
 use super::owners::Owners;
@@ -50,6 +51,10 @@ pub(super) struct Relations {
     pub(super) network: Option<String>,
     /// The nodes that its ports name.
     pub(super) nodes: BTreeSet<String>,
+    /// Whether it is a service with ports, published ones or those of its VIPs.
+    pub(super) has_ports: bool,
+    /// The endpoints that it lists, if it is a service.
+    pub(super) backends: Vec<String>,
 }
 
 impl Relations {
@@ -64,13 +69,13 @@ impl Relations {
         // By the key, since the settings of a service count without its main record.
         relations.extend(key.strip_prefix(ENDPOINT).map(Claim::Endpoint));
         relations.extend(key.strip_prefix(SERVICE).map(Claim::Service));
-        for record in record::read(records).values().flatten() {
+        for record in record::read(records).into_values().flatten() {
             relations.add(owner, record);
         }
         relations
     }
 
-    fn add(&mut self, owner: &NodeName, record: &Record) {
+    fn add(&mut self, owner: &NodeName, record: Record) {
         match record {
             Record::Node(node) => self.extend(addresses(&node.value.ingress).map(Claim::Ingress)),
             Record::Endpoint(Located {
@@ -93,6 +98,12 @@ impl Relations {
                     self.extend(port.port.port.given().map(|it| Claim::Port(it.value)));
                     let nodes = port.nodes.given().into_iter().flat_map(|it| &it.value);
                     self.nodes.extend(nodes.map(|it| it.value.clone()));
+                }
+                self.has_ports = !service.publish.is_empty() || service.ports != Field::Absent;
+                for backend in service.backends {
+                    if let Field::Given(endpoint) = backend.value.endpoint {
+                        self.backends.push(endpoint.value);
+                    }
                 }
             }
             Record::Ingress(_) | Record::Gateway(_) | Record::Network(_) => {}
@@ -124,25 +135,65 @@ impl<'a> Extend<Claim<'a>> for Relations {
     }
 }
 
-/// The objects by their claims. `None` sorts first, and only begins a range.
-#[derive(Debug, Default)]
-pub(super) struct ClaimIndex(BTreeSet<(u64, Option<ObjectId>)>);
+/// The objects by the digests of their claims.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ClaimIndex(OrdMap<u64, Claimants>);
+
+/// Most claims have one claimant, which needs no list.
+#[derive(Clone, Debug)]
+enum Claimants {
+    One(ObjectId),
+    /// In ascending order.
+    Several(Arc<Vec<ObjectId>>),
+}
 
 impl ClaimIndex {
     pub(super) fn replace(&mut self, id: &ObjectId, old: &Relations, new: &Relations) {
-        for claim in old.digests() {
-            self.0.remove(&(claim, Some(id.clone())));
+        let [old, new] = [old, new].map(|relations| BTreeSet::from_iter(relations.digests()));
+        for claim in old.difference(&new) {
+            self.remove(*claim, id);
         }
-        self.0
-            .extend(new.digests().map(|it| (it, Some(id.clone()))));
+        for claim in new.difference(&old) {
+            self.insert(*claim, id.clone());
+        }
+    }
+
+    fn insert(&mut self, claim: u64, id: ObjectId) {
+        let Some(claimants) = self.0.get_mut(&claim) else {
+            self.0.insert(claim, Claimants::One(id));
+            return;
+        };
+        match claimants {
+            Claimants::One(other) => {
+                let mut both = vec![id, other.clone()];
+                both.sort();
+                *claimants = Claimants::Several(both.into());
+            }
+            Claimants::Several(all) => {
+                let place = all.partition_point(|other| *other < id);
+                Arc::make_mut(all).insert(place, id);
+            }
+        }
+    }
+
+    fn remove(&mut self, claim: u64, id: &ObjectId) {
+        match self.0.get_mut(&claim) {
+            Some(Claimants::Several(all)) if all.len() > 1 => {
+                if let Ok(place) = all.binary_search(id) {
+                    Arc::make_mut(all).remove(place);
+                }
+            }
+            Some(_) | None => drop(self.0.remove(&claim)),
+        }
     }
 
     pub(super) fn claimants(&self, claim: u64) -> impl Iterator<Item = &ObjectId> {
-        let range = self
-            .0
-            .range((claim, None)..)
-            .take_while(move |it| it.0 == claim);
-        range.filter_map(|it| it.1.as_ref())
+        match self.0.get(&claim) {
+            Some(Claimants::One(id)) => std::slice::from_ref(id),
+            Some(Claimants::Several(all)) => all,
+            None => &[],
+        }
+        .iter()
     }
 }
 

@@ -240,6 +240,39 @@ mod tests {
     use super::*;
     use crate::ObjectName;
 
+    #[test]
+    fn only_nodes_that_can_send_to_an_endpoint_confirm_its_drain() {
+        use gossip::Confirmers;
+
+        let service = |name: &str, endpoint: &str, publish| raw::Service {
+            name: name.into(),
+            publish,
+            backends: vec![
+                raw::Backend {
+                    endpoint: endpoint.into(),
+                    ..raw::Backend::default()
+                }
+                .into(),
+            ],
+            ..raw::Service::default()
+        };
+        let mut records = OwnRecords::default();
+        let endpoints = part(1..3).endpoints;
+        records.file.endpoints = endpoints.iter().map(|own| endpoint(own).into()).collect();
+        records.file.services = vec![
+            service("inner", "web-1", Vec::new()).into(),
+            service("public", "web-2", vec![raw::Publish::default().into()]).into(),
+        ];
+        let on_network = Confirmers::with(["network/app".to_owned()]);
+        let in_mesh = Confirmers::without("no-mesh".to_owned());
+        assert_eq!(records.clients(|name| name == "web-1"), on_network);
+        assert_eq!(
+            records.clients(|name| name == "web-2"),
+            on_network.or(&in_mesh)
+        );
+        assert_eq!(records.clients(|_| false), Confirmers::with([]));
+    }
+
     /// Tasks with these numbers on a network.
     fn part(tasks: impl Iterator<Item = u16>) -> NodePart {
         let endpoint = |number: u16| {

@@ -5,10 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use gossip::Body;
+use gossip::{Body, Confirmers};
 use ipnetwork::IpNetwork;
 use model::{BackendState, Failure, Line};
 
+use super::{NETWORK, NO_MESH};
 use crate::raw::{self, Field, Located};
 use crate::{NAMESPACES, NodeSteering, Place, ProblemKind, Topology, complete, validate};
 
@@ -107,6 +108,26 @@ impl OwnRecords {
                 })
             })
             .collect()
+    }
+
+    /// The nodes of a cluster with managers that can send to some endpoints: those on the endpoints' networks, and those
+    /// in the routing mesh if an endpoint is behind a published port.
+    pub fn clients(&self, is_meant: impl Fn(&str) -> bool) -> Confirmers {
+        let endpoints = self.file.endpoints.iter().map(|entry| &entry.value);
+        let endpoints = endpoints.filter(|endpoint| is_meant(text(&endpoint.name)));
+        let networks = endpoints.filter_map(|endpoint| endpoint.network.given());
+        let clients = Confirmers::with(networks.map(|name| [NETWORK, &name.value].concat()));
+        let mut services = self.file.services.iter().map(|entry| &entry.value);
+        let is_published = services.any(|service| {
+            let mut backends = service.backends.iter();
+            !service.publish.is_empty()
+                && backends.any(|backend| is_meant(text(&backend.value.endpoint)))
+        });
+        if is_published {
+            clients.or(&Confirmers::without(NO_MESH.to_owned()))
+        } else {
+            clients
+        }
     }
 
     /// These records and some `backends` of `former` ones, each with what it needs: its service, its task and their networks. `None`

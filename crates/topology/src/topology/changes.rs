@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use model::ServiceName;
 use model::persistent::{changed_keys, changes, updates};
+use model::{EndpointName, ServiceName};
 
 use super::{TaskId, Topology};
 
@@ -12,6 +12,8 @@ use super::{TaskId, Topology};
 pub struct Changes {
     /// Tasks, with their endpoints.
     pub tasks: BTreeSet<TaskId>,
+    /// Keys of [`Topology::thin_endpoints`].
+    pub thin_endpoints: BTreeSet<EndpointName>,
     /// Services, with their backends.
     pub services: BTreeSet<ServiceName>,
 }
@@ -32,11 +34,17 @@ impl Changes {
                     .flat_map(|it| it.tasks.keys())
                     .cloned()
                     .collect(),
+                thin_endpoints: both
+                    .clone()
+                    .flat_map(|topology| topology.thin_endpoints.keys())
+                    .cloned()
+                    .collect(),
                 services: both.flat_map(|it| it.services.keys()).cloned().collect(),
             };
         }
         Self {
             tasks: tasks(old, new),
+            thin_endpoints: changed_keys(&old.thin_endpoints, &new.thin_endpoints).collect(),
             services: services(old, new),
         }
     }
@@ -78,7 +86,12 @@ fn services(old: &Topology, new: &Topology) -> BTreeSet<ServiceName> {
     // An endpoint that comes or goes changes its services anyway.
     let updated =
         changes(&old.endpoints, &new.endpoints).filter(|(_, old, new)| old.and(*new).is_some());
-    let updated = BTreeSet::from_iter(updated.map(|(name, ..)| name));
+    let thin = changes(&old.thin_endpoints, &new.thin_endpoints).map(|(name, ..)| name);
+    let moved = thin.filter(|name| {
+        let nodes = old.node_of(name).zip(new.node_of(name));
+        nodes.is_some_and(|(before, after)| before != after)
+    });
+    let updated = BTreeSet::from_iter(updated.map(|(name, ..)| name).chain(moved));
     if !updated.is_empty() {
         let all = new.services.iter();
         let users =

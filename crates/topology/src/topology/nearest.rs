@@ -17,8 +17,8 @@ impl Topology {
     ) -> Vec<BackendId> {
         let all = || frontend.backends.iter().copied();
         let on = |is_near: &dyn Fn(&NodeName) -> bool| -> Vec<_> {
-            let home = |id: &BackendId| &self.endpoints[&self.backends[id].endpoint].task.node;
-            all().filter(|id| is_near(home(id))).collect()
+            let home = |id: &BackendId| self.node_of(&self.backends[id].endpoint);
+            all().filter(|id| home(id).is_some_and(is_near)).collect()
         };
         let own = || on(&|it| it == node);
         let is_ready = |id: &BackendId| {
@@ -50,7 +50,9 @@ impl Topology {
 
     /// Whether an endpoint's task has other numbers for its ports in host mode than its service.
     fn has_own_ports(&self, name: &EndpointName) -> bool {
-        let endpoint = &self.endpoints[name];
+        let Some(endpoint) = self.endpoints.get(name) else {
+            return false;
+        };
         let own = naming::first_endpoint(name, &endpoint.task)
             .filter(|_| self.task_of(endpoint).slot.is_some());
         own.and_then(|it| it.parse::<ServiceName>().ok())

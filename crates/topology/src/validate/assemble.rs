@@ -14,7 +14,7 @@ use super::endpoints::Endpoints;
 use super::lookup::Lookup;
 use super::networks::{self, Networks};
 use super::nodes::Nodes;
-use super::numbers::Numbers;
+use super::numbers::{Numbers, backend_label, service_label};
 use super::services;
 use crate::topology::naming;
 use crate::{
@@ -72,6 +72,7 @@ impl Parts {
         Topology {
             steering: Steering::default(),
             bypasses: Bypasses::default(),
+            serves_mesh: true,
             data_path_port: self.data_path_port,
             ingress: self.networks.ingress.map(|it| {
                 let subnets = it.subnets.map(|subnet| subnet.value);
@@ -121,6 +122,7 @@ impl Parts {
                 })
                 .collect(),
             endpoints,
+            thin_endpoints: OrdMap::new(),
             tasks,
             services,
             backends,
@@ -287,9 +289,9 @@ impl Numbering<'_> {
                     let first =
                         first.and_then(|it| Some((&self.endpoints.get(&it)?.0.network, it)));
                     let (network, name) = first.unwrap_or((&draft.network, &backend.endpoint));
-                    let id = BackendId(self.ids.assign(&label(
+                    let id = BackendId(self.ids.assign(&backend_label(
                         &qualified(network.as_ref(), draft),
-                        name,
+                        name.as_str(),
                         (kind, port, family),
                     )));
                     self.backends.push((
@@ -314,21 +316,5 @@ impl Numbering<'_> {
 
 /// The name of a service on a network, as numbers are made from it.
 fn qualified(network: Option<&NetworkName>, draft: &services::Draft) -> String {
-    format!("{}/{}", network.map_or("", NetworkName::as_str), draft.name)
-}
-
-/// The text that a backend's number is made from. It may never change: nodes of different releases
-/// have to agree.
-fn label(
-    service: &str,
-    endpoint: &EndpointName,
-    (kind, port, family): (BackendKind, Option<Port>, Family),
-) -> String {
-    let kind = match kind {
-        BackendKind::Vip => "vip",
-        BackendKind::Published => "published",
-    };
-    let port = port.map_or(0, Port::get);
-    let bits = family.bits();
-    format!("{service}/{kind}/{endpoint}/{port}/{bits}")
+    service_label(network.map(NetworkName::as_str), draft.name.as_str())
 }

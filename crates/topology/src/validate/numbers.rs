@@ -3,6 +3,31 @@
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
+use model::{Family, Port};
+
+use crate::BackendKind;
+
+/// The text that a service's number is made from.
+pub(crate) fn service_label(network: Option<&str>, service: &str) -> String {
+    format!("{}/{service}", network.unwrap_or_default())
+}
+
+/// The text that a backend's number is made from. It may never change: nodes of different releases
+/// have to agree.
+pub(crate) fn backend_label(
+    service_label: &str,
+    endpoint: &str,
+    (kind, port, family): (BackendKind, Option<Port>, Family),
+) -> String {
+    let kind = match kind {
+        BackendKind::Vip => "vip",
+        BackendKind::Published => "published",
+    };
+    let port = port.map_or(0, Port::get);
+    let bits = family.bits();
+    format!("{service_label}/{kind}/{endpoint}/{port}/{bits}")
+}
+
 /// Hands out numbers by name.
 #[derive(Debug)]
 pub(crate) struct Numbers {
@@ -13,13 +38,22 @@ pub(crate) struct Numbers {
 impl Default for Numbers {
     fn default() -> Self {
         Self {
-            hash: |name| xxhash_rust::xxh32::xxh32(name.as_bytes(), 0),
+            hash,
             taken: BTreeSet::new(),
         }
     }
 }
 
+fn hash(name: &str) -> u32 {
+    xxhash_rust::xxh32::xxh32(name.as_bytes(), 0)
+}
+
 impl Numbers {
+    /// The number that a name has unless it collides with another.
+    pub(crate) fn preferred(name: &str) -> u32 {
+        hash(name).max(1)
+    }
+
     /// The number of a name that has none yet: its hash, or where that is taken the next that is
     /// free. Who comes first keeps its number, whoever follows.
     pub(crate) fn assign(&mut self, name: &str) -> NonZeroU32 {

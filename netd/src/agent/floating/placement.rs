@@ -36,11 +36,11 @@ impl Placement for TopologyPlacement {
         let described = published.map(|(name, service)| {
             let mut ports = service.published.iter();
             let members = service.endpoints.iter();
-            let endpoints = members.filter_map(|member| self.0.endpoints.get(&member.endpoint));
+            let nodes = members.filter_map(|member| self.0.node_of(&member.endpoint));
             PublishedService {
                 name: name.as_str(),
                 has_ingress_port: ports.any(|port| port.scope.mode == PublishMode::Ingress),
-                backends: endpoints.map(|endpoint| &endpoint.task.node).collect(),
+                backends: nodes.collect(),
             }
         });
         described.collect()

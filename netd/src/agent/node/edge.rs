@@ -8,6 +8,7 @@ use ipnetwork::IpNetwork;
 use model::edge::Edge;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use topology::cluster::Mesh;
 
 use super::NodeAgent;
 use crate::agent::floating;
@@ -67,6 +68,7 @@ impl NodeAgent {
             answered: self.answered.clone(),
             underlay: self.applied.as_ref().map(|it| it.address),
             clients: self.config.ingress_from.clone(),
+            serves_mesh: self.config.mesh == Mesh::Served,
             is_leaving: false,
         };
         self.floating

@@ -205,10 +205,10 @@ impl NodeAgent {
         let lost = removed
             .filter(|it| it.state == BackendState::Unreachable)
             .filter_map(|it| {
-                let network = next.endpoints.get(&it.endpoint)?.network.as_ref();
                 let vni = if it.kind == BackendKind::Published {
-                    next.ingress.as_ref()?.vni
+                    next.node_of(&it.endpoint).and(next.ingress.as_ref())?.vni
                 } else {
+                    let network = next.endpoints.get(&it.endpoint)?.network.as_ref();
                     next.network_of(network)?.vni
                 };
                 Some((NetId(vni.get()), it.address))

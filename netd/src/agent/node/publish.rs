@@ -168,6 +168,7 @@ impl NodeAgent {
                 .current
                 .clone()
                 .or_else(|| coming.map(|it| Arc::clone(&it.topology))),
+            records: self.peers.as_ref().map(Peers::applied_store),
             conflicts: self.conflicts.clone(),
             applied: self.applied.clone(),
             problems: self.problems.clone(),

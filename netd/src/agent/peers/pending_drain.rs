@@ -29,12 +29,12 @@ struct PendingDrain {
 }
 
 impl PendingDrains {
-    /// Notes a change. If backends leave with it, returns the sender that ends their wait.
+    /// Notes a change. If backends leave with it, returns the sender that ends their wait, and their endpoints.
     pub(super) fn note(
         &mut self,
         before: &OwnRecords,
         after: &OwnRecords,
-    ) -> Option<oneshot::Sender<Acknowledgement>> {
+    ) -> Option<(oneshot::Sender<Acknowledgement>, BTreeSet<String>)> {
         let staying = after.backends();
         self.0.retain_mut(|drain| {
             drain.leaving.retain(|it| !staying.contains(it));
@@ -44,12 +44,14 @@ impl PendingDrains {
         (!leaving.is_empty()).then(|| {
             let (asking, known) = oneshot::channel();
             let former = before.clone();
+            let endpoints = leaving.iter().map(|(_, endpoint)| endpoint.clone());
+            let endpoints = endpoints.collect();
             self.0.push(PendingDrain {
                 former,
                 leaving,
                 known,
             });
-            asking
+            (asking, endpoints)
         })
     }
 

@@ -11,7 +11,7 @@ use swim::{Cluster, Discovery, KeyRing, Seed, Settings, own_address};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use topology::cluster::Store;
+use topology::cluster::{Mesh, Store};
 use topology::loads::Loads;
 use topology::record;
 use topology::{NodePart, Place};
@@ -78,6 +78,9 @@ impl Peers {
                 super::take_oversized(&mut saved, &place.node);
             }
         }
+        if config.mesh == Mesh::NotServed {
+            saved.insert(record::NO_MESH.to_owned(), Arc::default());
+        }
         let listen = SocketAddr::new(address, gossip.port.get());
         let keys = keys(&gossip.key_file, &gossip.seeds)?;
         let settings = Settings {
@@ -107,7 +110,13 @@ impl Peers {
             own,
             place,
             feed: Feed::new(config.node.clone(), std::mem::take(&mut memory.tombstones)),
-            store: Store::new(gossip.data_path_port),
+            // Without managers, only the join of all files finds their conflicts.
+            store: if memory.has_managers {
+                Store::of_node(gossip.data_path_port, config.node.clone(), config.mesh)
+            } else {
+                Store::new(gossip.data_path_port)
+            },
+            applied_store: None,
             taken: gateway::Taken::default(),
             mistakes: Vec::new(),
             assigned: None,

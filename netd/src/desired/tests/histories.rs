@@ -1,5 +1,7 @@
 //! Random histories of records: after each step the differences have led to the result of the whole computation.
 
+mod views;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -18,8 +20,9 @@ use crate::desired::{PolicyInput, Translator};
 
 /// The numbers of the first two collide.
 const SERVICES: [&str; 6] = ["svc559936652", "svc1482120040", "web", "db", "api", "cache"];
-/// Tasks of `web` and `db` whose numbers as backends collide.
-const TASKS: [(usize, u64); 2] = [(2, 108_752), (3, 79)];
+/// Two pairs of tasks whose numbers as backends collide: behind the VIPs of `web` and `db`, and behind the published port
+/// of `web` and the VIP of `api`.
+const TASKS: [(usize, u64); 4] = [(2, 108_752), (3, 79), (2, 48_092), (4, 1380)];
 const NODES: u8 = 4;
 
 fn name(node: u8) -> NodeName {
@@ -122,10 +125,24 @@ struct History {
     parts: BTreeMap<u8, raw::Topology>,
     owners: Owners,
     policies: PolicyInput,
+    /// The services whose ports most records leave out.
+    unpublished: &'static [&'static str],
     start: Instant,
 }
 
 impl History {
+    fn new(seed: u64) -> Self {
+        Self {
+            steering: topology::NodeSteering::default(),
+            rng: Rng::new(seed),
+            parts: BTreeMap::new(),
+            owners: Owners::new(),
+            policies: PolicyInput::default(),
+            unpublished: &[],
+            start: Instant::now(),
+        }
+    }
+
     fn below(&mut self, limit: usize) -> usize {
         self.rng.below(limit)
     }
@@ -156,7 +173,14 @@ impl History {
                 );
             }
         }
-        let (mut next, is_whole) = (records(&part, node), self.below(4) > 0);
+        let mut published = part.clone();
+        for service in published.services.iter_mut().map(|entry| &mut entry.value) {
+            let is_listed = |name: &&str| service.name == (*name).into();
+            if self.unpublished.iter().any(is_listed) && self.below(20) > 0 {
+                service.publish.clear();
+            }
+        }
+        let (mut next, is_whole) = (records(&published, node), self.below(4) > 0);
         next.extend(self.steering.encode());
         for (key, _, body) in changes(&owner.records.clone(), &next) {
             if is_whole || self.below(2) == 0 {
@@ -270,18 +294,15 @@ fn join(owners: &Owners) -> Cluster {
     cluster::join(&Vec::from_iter(owners), port())
 }
 
+fn seeds(count: u64) -> std::ops::Range<u64> {
+    let first = std::env::var("NETD_TEST_SEED").map_or(0, |seed| seed.parse::<u64>().unwrap());
+    first * count..(first + 1) * count
+}
+
 #[test]
 fn differences_give_the_result_of_the_whole_computation() {
-    let seeds = std::env::var("NETD_TEST_SEED").map_or(0, |it| it.parse::<u64>().unwrap()) * 30;
-    for seed in seeds..seeds + 30 {
-        let mut history = History {
-            steering: topology::NodeSteering::default(),
-            rng: Rng::new(seed),
-            parts: BTreeMap::new(),
-            owners: Owners::new(),
-            policies: PolicyInput::default(),
-            start: Instant::now(),
-        };
+    for seed in seeds(30) {
+        let mut history = History::new(seed);
         let (mut store, empty) = (Store::new(port()), Topology::empty(port()));
         let (mut translator, mut names) =
             (Translator::new(name(1), &empty), Index::new(empty.into()));
@@ -312,7 +333,7 @@ fn differences_give_the_result_of_the_whole_computation() {
 fn the_names_of_the_histories_have_colliding_numbers() {
     let numbers = |service: usize, task| {
         let (mut part, mut owners) = (empty_part(), Owners::new());
-        add_task(&mut part, SERVICES[service], 0, task);
+        add_task(&mut part, SERVICES[service], 2, task);
         owners.entry(name(1)).or_default().records = records(&part, 1);
         let service = join(&owners)
             .topology
@@ -321,11 +342,12 @@ fn the_names_of_the_histories_have_colliding_numbers() {
             .next()
             .unwrap()
             .clone();
-        (service.id, service.frontends[0].backends[0])
+        let [vip, port] = [0, 1].map(|index| service.frontends[index].backends[0]);
+        (service.id, vip, port)
     };
     assert_eq!(numbers(0, 1).0, numbers(1, 1).0);
-    let [web, db] = TASKS.map(|(service, task)| numbers(service, task).1);
-    assert_eq!(web, db);
+    let [web, db, published, api] = TASKS.map(|(service, task)| numbers(service, task));
+    assert_eq!((web.1, published.2), (db.1, api.1));
 }
 
 /// The numbers of objects that each stage touches when a task ends, while two other tasks are in conflict.

@@ -84,6 +84,16 @@ fn an_address_is_announced_again_with_another_ethernet_address() {
 }
 
 #[test]
+fn a_node_outside_the_mesh_takes_no_address() {
+    let outside = |machines: &mut [Machine]| machines[1].serves_mesh = false;
+    simulate(3, outside, |world| {
+        assert!(world.says(1, "its setting routing_mesh is off"));
+        world.change(0, |machine| machine.exclude(Floating::DRAINED));
+        world.within(1.0, |world| world.holders() == [2]);
+    });
+}
+
+#[test]
 fn a_failover_admits_the_same_clients() {
     let narrow = |machines: &mut [Machine]| {
         machines[2].clients = Sources::read(["192.0.2.0/24"]).unwrap();

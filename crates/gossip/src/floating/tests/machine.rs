@@ -39,6 +39,7 @@ pub(super) struct Machine {
     pub(super) is_removed: bool,
     pub(super) is_leaving: bool,
     pub(super) clients: Sources,
+    pub(super) serves_mesh: bool,
     pub(super) hook: Option<Program>,
     pub(super) has_tasks: bool,
     pub(super) has_carrier: bool,
@@ -86,6 +87,7 @@ impl Machine {
             is_removed: false,
             is_leaving: false,
             clients: Sources::default(),
+            serves_mesh: true,
             hook: None,
             has_tasks: true,
             has_carrier: true,
@@ -130,6 +132,7 @@ impl Machine {
             answered: [self.address].into(),
             underlay: Some(self.underlay()),
             clients: self.clients.clone(),
+            serves_mesh: self.serves_mesh,
             is_leaving: self.is_leaving,
         }
     }
