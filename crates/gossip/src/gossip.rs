@@ -34,6 +34,7 @@ use crate::rumours::Rumours;
 use crate::settings::Settings;
 use crate::table::{self, Body, Table};
 use crate::table_store::{TableStore, Tables};
+use crate::tick;
 
 /// Number of members with which a joining node compares at once.
 const FIRST: usize = 3;
@@ -201,7 +202,7 @@ impl Gossip {
     /// Handles everything that is due.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.compare <= now {
-            self.compare = now + self.settings.compare_every;
+            self.compare = tick::next(self.compare, self.settings.compare_every, now);
             self.answered.clear();
             self.forget_removed(now);
             for owner in self.departed.take(self.settings.remember_dead, now) {
@@ -223,6 +224,12 @@ impl Gossip {
         let rumours = self.rumours.next().map(|due| due.max(self.tell));
         let others = [rumours, self.pulls.next(), self.own.next(), self.next_ask()];
         others.into_iter().flatten().chain([self.compare]).min()
+    }
+
+    /// The time of the next comparison. Other periodic work shares its wake-ups by starting from it.
+    #[must_use]
+    pub const fn next_comparison(&self) -> Instant {
+        self.compare
     }
 
     /// The next effect; `None` when there is none.

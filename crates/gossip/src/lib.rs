@@ -7,6 +7,7 @@
 mod confirmations;
 mod confirmers;
 mod departed;
+pub mod detector;
 mod effect;
 pub mod floating;
 mod gossip;
@@ -21,6 +22,7 @@ mod rumours;
 mod settings;
 mod table;
 mod table_store;
+mod tick;
 mod versions;
 mod violation;
 

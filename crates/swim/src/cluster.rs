@@ -176,12 +176,16 @@ impl Cluster {
             let detail = details.get(name.as_str());
             detail.map_or(0, |detail| detail.incarnation)
         };
+        let (answer, answered) = oneshot::channel();
+        let _ = self.0.requests.send(Request::Suspects(answer)).await;
+        let suspects = answered.await.unwrap_or_default();
         let refusals = self.refusals();
         let roster = self.0.roster.borrow().clone();
         let others = roster.iter().map(|(name, peer)| {
-            let suspect = details
-                .get(name.as_str())
-                .is_some_and(|detail| detail.suspect);
+            let suspect = suspects.contains(name)
+                || details
+                    .get(name.as_str())
+                    .is_some_and(|detail| detail.suspect);
             let from = |refusal: &&Refusal| refusal.from == Some(peer.address.ip());
             Member {
                 name: name.clone(),

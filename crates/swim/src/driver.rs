@@ -1,10 +1,11 @@
-//! The driver of the engine: input, engine, effects, snapshot, sleep.
+//! The driver of the engine and the detector: input, decisions, effects, snapshot, sleep.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use gossip::detector::Detector;
 use gossip::{Channel, Confirmers, Effect, Gossip, Mark, OwnerState, Ticket, WriteError};
 use model::NodeName;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -15,11 +16,12 @@ use crate::key_manager::KeyRequest;
 use crate::member_table::{MemberTable, Peer, Presence};
 use crate::membership::{MemberEvent, Membership};
 use crate::message_queue::MessageQueue;
-use crate::reconnect;
+use crate::probes::Signal;
 use crate::refusal::Reason;
 use crate::snapshot::{Acknowledgement, Change, Snapshot};
 use crate::wire::Wire;
 
+mod detect;
 #[cfg(test)]
 mod tests;
 
@@ -48,6 +50,8 @@ pub(crate) enum Request {
     Survey,
     /// Returns their answers.
     Convergence(oneshot::Sender<Vec<OwnerState>>),
+    /// Returns the members that the detector suspects.
+    Suspects(oneshot::Sender<BTreeSet<NodeName>>),
     End(End),
 }
 
@@ -66,6 +70,7 @@ pub(crate) struct Driver {
     /// Random number of this process.
     pub(crate) process: u64,
     pub(crate) gossip: Gossip,
+    pub(crate) detector: Detector,
     pub(crate) tickets: BTreeMap<Ticket, Written<Acknowledgement>>,
     pub(crate) membership: Membership,
     pub(crate) queue: Arc<MessageQueue>,
@@ -82,8 +87,8 @@ pub(crate) struct Driver {
 #[derive(Debug)]
 pub(crate) struct Inputs {
     pub(crate) events: mpsc::Receiver<MemberEvent>,
-    /// For events of the driver's own tasks.
-    pub(crate) own: mpsc::Sender<MemberEvent>,
+    /// Apart from the events, so that no answer waits behind records.
+    pub(crate) signals: mpsc::Receiver<Signal>,
     pub(crate) requests: mpsc::Receiver<Request>,
     /// Closed when all handles are dropped.
     pub(crate) applied: watch::Receiver<Mark>,
@@ -91,6 +96,7 @@ pub(crate) struct Inputs {
 
 enum Input {
     Events(Vec<MemberEvent>),
+    Signal(Signal),
     Request(Request),
     Applied(Mark),
     Due,
@@ -108,6 +114,7 @@ impl Inputs {
         let mut events = Vec::new();
         tokio::select! {
             _ = self.events.recv_many(&mut events, BATCH) => Input::Events(events),
+            Some(signal) = self.signals.recv() => Input::Signal(signal),
             Some(request) = self.requests.recv() => Input::Request(request),
             applied = self.applied.changed() => match applied {
                 Ok(()) => Input::Applied(*self.applied.borrow_and_update()),
@@ -123,7 +130,8 @@ impl Driver {
     pub(crate) async fn run(mut self) {
         self.publish();
         let end = loop {
-            let input = self.inputs.next(self.gossip.poll_timeout()).await;
+            let due = [self.gossip.poll_timeout(), self.detector.poll_timeout()];
+            let input = self.inputs.next(due.into_iter().flatten().min()).await;
             let now = Instant::now();
             let mut seen = false;
             match input {
@@ -132,12 +140,14 @@ impl Driver {
                         seen |= self.handle_event(event, now);
                     }
                 }
+                Input::Signal(signal) => self.handle_signal(signal, now),
                 Input::Request(Request::End(end)) => break Some(end),
                 Input::Request(request) => self.serve(request, now),
                 Input::Applied(mark) => self.gossip.applied(mark, now),
                 Input::Due => seen = self.due(now),
                 Input::Abandoned => break None,
             }
+            seen |= self.detect(now);
             if self.act() || seen {
                 self.publish();
             }
@@ -157,7 +167,12 @@ impl Driver {
     /// Handles timeouts; returns whether a member was removed from the list.
     fn due(&mut self, now: Instant) -> bool {
         self.gossip.handle_timeout(now);
-        self.register.forget(REMEMBER, now)
+        let mut has_forgotten = false;
+        while let Some(name) = self.register.forget_one(REMEMBER, now) {
+            self.detector.remove(&name);
+            has_forgotten = true;
+        }
+        has_forgotten
     }
 
     fn serve(&mut self, request: Request, now: Instant) {
@@ -175,6 +190,7 @@ impl Driver {
             },
             Request::Survey => self.gossip.survey(now),
             Request::Convergence(answer) => drop(answer.send(self.gossip.convergence(now))),
+            Request::Suspects(answer) => drop(answer.send(self.detector.suspected())),
             Request::End(_) => {}
         }
     }
@@ -184,12 +200,8 @@ impl Driver {
         match event {
             MemberEvent::Up { name, peer } => self.up(name, peer, now),
             MemberEvent::Down(name) => {
-                self.suspect(name);
+                self.detector.accused(&name, now);
                 false
-            }
-            MemberEvent::Dead(name) => {
-                let doubted = self.register.get(&name).is_some_and(|peer| peer.doubted);
-                doubted && self.dead(&name, now)
             }
             MemberEvent::Message(message) => match control::read(&message) {
                 Some(Arrived::Engine(message)) => {
@@ -236,9 +248,7 @@ impl Driver {
         if let Some(before) = self.register.get(&name) {
             if before.process == peer.process && before.presence != Presence::Dead {
                 // Known already, or a late report from before it left.
-                if before.doubted {
-                    self.register.set(&name, before.trusted());
-                }
+                self.detector.refuted(&name);
                 return false;
             }
             if before.presence == Presence::Alive {
@@ -247,24 +257,9 @@ impl Driver {
             }
         }
         self.register.set(&name, peer);
+        self.detector.member_up(&name, now);
         self.gossip.member_up(name, now);
         true
-    }
-
-    /// Handles a member that memberlist considers dead.
-    fn suspect(&mut self, name: NodeName) {
-        let peer = self.register.get(&name);
-        let Some(peer) = peer.filter(|peer| peer.presence == Presence::Alive) else {
-            return;
-        };
-        self.register.set(&name, peer.doubted());
-        while self.helpers.try_join_next().is_some() {}
-        self.helpers.spawn(reconnect::last_call(
-            self.membership.clone(),
-            name,
-            self.register.subscribe(),
-            self.inputs.own.clone(),
-        ));
     }
 
     /// Handles the confirmed death of a member.
@@ -274,7 +269,6 @@ impl Driver {
             return false;
         };
         self.register.set(name, peer.gone(Presence::Dead, now));
-        self.register.forget(REMEMBER, now);
         self.gossip.member_down(name, now);
         true
     }
@@ -290,7 +284,7 @@ impl Driver {
             return false;
         };
         self.register.set(name, peer.gone(Presence::Left, now));
-        self.register.forget(REMEMBER, now);
+        self.detector.remove(name);
         true
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use model::NodeName;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::control::{Control, Step, StepName};
 use crate::keys::{Key, KeyRing, KeyRingError, random};
@@ -26,7 +26,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 const REPEAT: Duration = Duration::from_millis(500);
 /// How long a node follows one rotation before it accepts another.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// Interval at which the node looks for members that use an old key.
+/// Interval at which members that use an old key are sent the new one.
 const LOOK_BEHIND: Duration = Duration::from_millis(500);
 /// Address for a member that has missed a key.
 const NO_ROTATION: u64 = 0;
@@ -96,11 +96,14 @@ impl KeyManager {
     pub(crate) async fn run(mut self) {
         let mut look = Instant::now() + LOOK_BEHIND;
         loop {
-            // Managers bring their nodes' keys up to date.
-            let request = if self.ring.is_managed {
-                Ok(self.key_requests.recv().await)
-            } else {
-                timeout_at(look, self.key_requests.recv()).await
+            let behind = async {
+                self.wire.any_behind().await;
+                sleep_until(look).await;
+            };
+            let request = tokio::select! {
+                request = self.key_requests.recv() => Ok(request),
+                // Managers bring their nodes' keys up to date.
+                () = behind, if !self.ring.is_managed => Err(()),
             };
             match request {
                 Ok(None) => return,
@@ -113,7 +116,7 @@ impl KeyManager {
                     }
                     let _ = answer.send(result);
                 }
-                Err(_) => {
+                Err(()) => {
                     self.bring_on();
                     look = Instant::now() + LOOK_BEHIND;
                 }

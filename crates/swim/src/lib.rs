@@ -1,16 +1,17 @@
 //! Gossip between nodes over real sockets.
 //!
-//! [`Cluster`] is the handle of a node's membership. memberlist determines who is a member and who has died; the engine
-//! in the `gossip` crate decides which messages to send. Between them runs one loop (`driver.rs`): it passes events of
-//! members, messages and requests to the engine, sends the engine's messages, and publishes its tables as a
-//! [`Snapshot`]. Small tasks around the loop find members (`joiner.rs`), reconnect lost ones (`reconnect.rs`) and
-//! manage the gossip keys (`key_manager.rs`). All messages are encrypted and authenticated before anything reads them
-//! (`seal.rs`).
+//! [`Cluster`] is the handle of a node's membership. memberlist keeps the list of members. In the `gossip` crate, the
+//! detector decides whom to probe and who has died, and the engine which records to send. Between them runs one loop
+//! (`driver.rs`): it passes them events of members, messages and requests, sends their messages, and publishes the tables
+//! as a [`Snapshot`]. Small tasks around the loop find members (`joiner.rs`), send memberlist's updates
+//! (`broadcasts.rs`) and manage the gossip keys (`key_manager.rs`). All messages are encrypted and authenticated before
+//! anything reads them (`seal.rs`).
 //!
 //! This crate decides no policy, and does not know what records mean. memberlist itself logs much of what is normal, to
 //! the target `memberlist_core`: programs should filter that out.
 #![forbid(unsafe_code)]
 
+mod broadcasts;
 mod cluster;
 mod control;
 mod discovery;
@@ -25,7 +26,7 @@ mod message_queue;
 mod metadata;
 mod network_faults;
 mod own_address;
-mod reconnect;
+mod probes;
 mod refusal;
 mod round_trips;
 mod seal;

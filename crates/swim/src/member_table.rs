@@ -1,6 +1,6 @@
 //! The members as this node knows them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,6 +12,7 @@ use model::NodeName;
 use tokio::sync::watch;
 use xxhash_rust::xxh64::xxh64;
 
+use crate::broadcasts::Broadcasts;
 use crate::message_queue::Lane;
 
 /// Another member.
@@ -23,8 +24,6 @@ pub(crate) struct Peer {
     pub(crate) note: Vec<u8>,
     pub(crate) presence: Presence,
     pub(crate) since: Instant,
-    /// memberlist considers it dead; the last probes are running.
-    pub(crate) doubted: bool,
     pub(crate) lane: Lane,
 }
 
@@ -40,24 +39,7 @@ impl Peer {
             note,
             presence: Presence::Alive,
             since: Instant::now(),
-            doubted: false,
             lane: Lane::default(),
-        }
-    }
-
-    /// The same member after memberlist has declared it dead.
-    pub(crate) fn doubted(&self) -> Self {
-        Self {
-            doubted: true,
-            ..self.clone()
-        }
-    }
-
-    /// The same member after it has answered.
-    pub(crate) fn trusted(&self) -> Self {
-        Self {
-            doubted: false,
-            ..self.clone()
         }
     }
 
@@ -66,7 +48,6 @@ impl Peer {
         Self {
             presence,
             since,
-            doubted: false,
             ..self.clone()
         }
     }
@@ -79,6 +60,9 @@ pub(crate) struct MemberTable {
     liveness: Arc<BTreeMap<NodeName, Liveness>>,
     /// Sum of [`term`] over all live members. memberlist's tasks send it.
     digest: Arc<AtomicU64>,
+    /// The dead and departed members, by the time of their end.
+    ended: BTreeSet<(Instant, NodeName)>,
+    broadcasts: Arc<Broadcasts>,
 }
 
 impl MemberTable {
@@ -88,6 +72,7 @@ impl MemberTable {
         since: Instant,
         roster: watch::Sender<Arc<Roster>>,
         digest: Arc<AtomicU64>,
+        broadcasts: Arc<Broadcasts>,
     ) -> Self {
         digest.store(term(&node, process), Ordering::Relaxed);
         let own = Liveness {
@@ -98,6 +83,8 @@ impl MemberTable {
             roster,
             liveness: Arc::new([(node, own)].into()),
             digest,
+            ended: BTreeSet::new(),
+            broadcasts,
         }
     }
 
@@ -109,8 +96,8 @@ impl MemberTable {
         self.roster.borrow().clone()
     }
 
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<Roster>> {
-        self.roster.subscribe()
+    pub(crate) fn digest(&self) -> u64 {
+        self.digest.load(Ordering::Relaxed)
     }
 
     pub(crate) fn liveness(&self) -> Arc<BTreeMap<NodeName, Liveness>> {
@@ -119,37 +106,44 @@ impl MemberTable {
 
     /// Adds or updates a member.
     pub(crate) fn set(&mut self, name: &NodeName, peer: Peer) {
-        let part = |peer: &Peer| match peer.presence {
-            Presence::Alive => term(name, peer.process),
-            Presence::Dead | Presence::Left => 0,
-        };
+        match self.get(name) {
+            Some(before) if before.presence == Presence::Alive => {
+                self.digest
+                    .fetch_sub(term(name, before.process), Ordering::Relaxed);
+                self.broadcasts.remove(before.address);
+            }
+            Some(before) => drop(self.ended.remove(&(before.since, name.clone()))),
+            None => {}
+        }
+        if peer.presence == Presence::Alive {
+            self.digest
+                .fetch_add(term(name, peer.process), Ordering::Relaxed);
+            self.broadcasts.add(peer.address);
+        } else {
+            self.ended.insert((peer.since, name.clone()));
+        }
         let liveness = Liveness {
             presence: peer.presence,
             since: peer.since,
         };
         Arc::make_mut(&mut self.liveness).insert(name.clone(), liveness);
-        self.digest.fetch_add(part(&peer), Ordering::Relaxed);
         self.roster.send_modify(|roster| {
-            let before = Arc::make_mut(roster).insert(name.clone(), Arc::new(peer));
-            let before = before.map_or(0, |before| part(&before));
-            self.digest.fetch_sub(before, Ordering::Relaxed);
+            Arc::make_mut(roster).insert(name.clone(), Arc::new(peer));
         });
     }
 
-    /// Removes members that ended more than `time` ago; returns whether there were any.
-    pub(crate) fn forget(&mut self, time: Duration, now: Instant) -> bool {
-        let old = |one: &Liveness| {
-            one.presence != Presence::Alive && now.saturating_duration_since(one.since) > time
-        };
-        if !self.liveness.values().any(old) {
-            return false;
+    /// Removes and returns a member that ended more than `time` ago.
+    pub(crate) fn forget_one(&mut self, time: Duration, now: Instant) -> Option<NodeName> {
+        let (since, _) = self.ended.first()?;
+        if now.saturating_duration_since(*since) <= time {
+            return None;
         }
-        let liveness = Arc::make_mut(&mut self.liveness);
-        liveness.retain(|_, one| !old(one));
+        let (_, name) = self.ended.pop_first()?;
+        Arc::make_mut(&mut self.liveness).remove(&name);
         self.roster.send_modify(|roster| {
-            Arc::make_mut(roster).retain(|name, _| liveness.contains_key(name));
+            Arc::make_mut(roster).remove(&name);
         });
-        true
+        Some(name)
     }
 }
 
@@ -166,7 +160,7 @@ mod tests {
         let own = ("n0".parse().unwrap(), 7);
         let (roster, _) = watch::channel(Arc::default());
         (
-            MemberTable::new(own, Instant::now(), roster, digest.clone()),
+            MemberTable::new(own, Instant::now(), roster, digest.clone(), Arc::default()),
             digest,
         )
     }
@@ -188,7 +182,7 @@ mod tests {
             digest.load(Ordering::Relaxed),
             other_digest.load(Ordering::Relaxed)
         );
-        other.set(&a, peer(2).doubted());
+        other.set(&a, peer(2));
         assert_eq!(
             digest.load(Ordering::Relaxed),
             other_digest.load(Ordering::Relaxed)
@@ -200,12 +194,14 @@ mod tests {
         let (mut register, _) = register();
         let now = Instant::now();
         let (a, b): (NodeName, NodeName) = ("a".parse().unwrap(), "b".parse().unwrap());
+        register.set(&a, peer(1).gone(Presence::Dead, now));
         register.set(&a, peer(1));
         register.set(&b, peer(1).gone(Presence::Left, now));
         let hour = Duration::from_secs(3600);
-        assert!(!register.forget(hour, now + hour));
+        assert_eq!(register.forget_one(hour, now + hour), None);
         assert!(register.get(&b).is_some());
-        assert!(register.forget(hour, now + 2 * hour));
+        assert_eq!(register.forget_one(hour, now + 2 * hour), Some(b.clone()));
+        assert_eq!(register.forget_one(hour, now + 2 * hour), None);
         assert!(register.get(&a).is_some() && register.get(&b).is_none());
         assert_eq!(register.liveness().len(), 2);
     }

@@ -9,13 +9,16 @@ use memberlist::Memberlist;
 use memberlist::bytes::Bytes;
 use memberlist::delegate::DelegateError;
 use memberlist::error::Error;
-use memberlist::proto::{Data as _, MaybeResolvedAddress, Message, PushPull, State};
+use memberlist::proto::{
+    Data as _, Dead, IndirectPing, MaybeResolvedAddress, Message, Ping, PushPull, State,
+};
 use memberlist::transport::Node;
 use model::NodeName;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::mpsc;
 
 use crate::metadata::{Difference, Metadata};
+use crate::probes::{self, Signal};
 use crate::refusal::Reason;
 use crate::settings::Tuning;
 use crate::transport::{self, Net, NetError};
@@ -68,14 +71,14 @@ pub(crate) struct Identity {
     pub(crate) advertise: SocketAddr,
 }
 
-/// Handle of memberlist, for its list of members and messages to them.
+/// memberlist's state of a member.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Detail {
     pub(crate) suspect: bool,
     pub(crate) incarnation: u32,
 }
 
-/// The address at which members reach this node.
+/// Handle of memberlist, for its list of members and messages to them.
 #[derive(Clone)]
 pub(crate) struct Membership {
     list: Memberlist<Net, Delegate>,
@@ -99,6 +102,8 @@ impl Membership {
             wire: wire.clone(),
             datagrams: sockets.0,
             connections: sockets.1,
+            signals: events.signals.clone(),
+            rounds: (tuning.gossip_interval, tuning.gossip_fan_out),
         };
         let delegate = Delegate::new(node, identity, wire.clone(), events);
         match Memberlist::with_delegate(delegate, options, tuning.options()).await {
@@ -124,6 +129,42 @@ impl Membership {
             .ping(Node::new(name.into(), address))
             .await
             .is_ok()
+    }
+
+    /// Sends a probe of the detector, whose answer arrives as a [`Signal`].
+    pub(crate) fn probe(&self, name: &NodeName, address: SocketAddr, number: u32) {
+        let member = Node::new(name.as_str().into(), address);
+        let probe = Ping::new(number, self.list.advertise_node(), member);
+        self.wire.send(address, &probes::datagram(probe.into()));
+    }
+
+    /// The same through a helper.
+    pub(crate) fn probe_through(
+        &self,
+        helper: SocketAddr,
+        name: &NodeName,
+        address: SocketAddr,
+        number: u32,
+    ) {
+        let member = Node::new(name.as_str().into(), address);
+        let probe = IndirectPing::new(number, self.list.advertise_node(), member);
+        self.wire.send(helper, &probes::datagram(probe.into()));
+    }
+
+    /// Has memberlist declare a member dead, and tells some members at once. The member can refute that.
+    pub(crate) async fn accuse(&self, name: &NodeName, told: &[SocketAddr]) {
+        let details = self.details().await;
+        let Some((_, detail)) = details.iter().find(|(other, _)| other == name.as_str()) else {
+            return;
+        };
+        let own = self.list.local_id().clone();
+        let accusation = Dead::new(detail.incarnation, name.as_str().into(), own);
+        let accusation = probes::datagram(accusation.into());
+        for member in told {
+            self.wire.send(*member, &accusation);
+        }
+        self.wire
+            .deliver(*self.list.advertise_address(), accusation);
     }
 
     /// Sends a datagram, which may be lost.
@@ -179,6 +220,14 @@ impl Membership {
     }
 }
 
+#[cfg(test)]
+impl Membership {
+    /// The channel by which memberlist's events reach the driver.
+    pub(crate) fn events(&self) -> mpsc::Sender<MemberEvent> {
+        self.list.delegate().unwrap().reports.events.clone()
+    }
+}
+
 impl std::fmt::Debug for Membership {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Membership")
@@ -191,8 +240,7 @@ impl std::fmt::Debug for Membership {
 #[derive(Clone, Debug)]
 pub(crate) struct Reports {
     pub(crate) events: mpsc::Sender<MemberEvent>,
-    /// Members whose list differs from this node's.
-    pub(crate) differing: mpsc::Sender<SocketAddr>,
+    pub(crate) signals: mpsc::Sender<Signal>,
     /// Digest of this node's list of members.
     pub(crate) digest: Arc<AtomicU64>,
 }

@@ -1,4 +1,4 @@
-//! Round-trip times of members, measured on memberlist's probes.
+//! Round-trip times of members, measured on all probes.
 //!
 //! memberlist starts its own measurement when the answer arrives, so it is always nearly zero.
 
@@ -8,6 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use memberlist::proto::{MessageType, MessagesDecoder};
+
+use crate::broadcasts::is_fetched;
 
 /// Maximum number of measured members.
 const MAX_MEMBERS: usize = 8192;
@@ -34,7 +36,7 @@ impl RoundTrips {
     }
 
     pub(crate) fn received(&self, from: SocketAddr, message: &[u8]) {
-        if first_type(message) != Some(MessageType::Ack) {
+        if first_type(message) != Some(MessageType::Ack) || is_fetched(message) {
             return;
         }
         let mut members = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -56,7 +58,7 @@ impl RoundTrips {
 }
 
 /// Type of the first message of a datagram: probes and answers are always first.
-pub(crate) fn first_type(message: &[u8]) -> Option<MessageType> {
+fn first_type(message: &[u8]) -> Option<MessageType> {
     let messages = MessagesDecoder::<Arc<str>, SocketAddr, _>::new(message).ok()?;
     let first = messages.iter().next()?.ok()?;
     Some(first.ty())

@@ -35,7 +35,7 @@ pub struct Settings {
     pub former_members: Vec<Seed>,
     /// Gossip keys.
     pub keys: KeyRing,
-    /// How it detects failures.
+    /// Settings of memberlist.
     pub tuning: Tuning,
 }
 
@@ -62,26 +62,21 @@ impl Settings {
     }
 }
 
-/// Failure detection. The defaults suit 2 to 1,000 nodes in one data centre: there, a dead node is
-/// known to all within about three seconds.
-/// A member is suspected when it has answered neither a probe nor the indirect ones within
-/// [`probe_interval`](Self::probe_interval). It has then `suspicion × probe_interval × max(1, log10(members))` to
-/// refute the suspicion, and more time as long as no other member suspects it. After that it is dead.
+/// Settings of memberlist. The defaults suit 2 to 5,000 nodes in one data centre.
+///
+/// Failures are found by [`gossip::detector`]. memberlist's slow probes of random members find what a ring would miss,
+/// such as two groups of members with different lists, and measure round trips.
 #[derive(Clone, Debug)]
 pub struct Tuning {
-    /// Time between two probes; each goes to another member.
+    /// Time between two of memberlist's probes; each goes to another member. A member that does not answer in that time
+    /// has `2 × probe_interval × max(1, log10(members))` to refute the suspicion.
     pub probe_interval: Duration,
-    /// Delay after which other members are asked to probe, too: above the longest usual round trip, below
-    /// [`probe_interval`](Self::probe_interval).
+    /// Delay after which other members are asked to probe, too, and time for which they wait: above the longest usual
+    /// round trip.
     pub probe_timeout: Duration,
     /// Number of indirect probes.
     pub indirect_probes: usize,
-    /// Factor of the time to refute a suspicion. All above 2 is also the number of other members that must suspect the
-    /// member for the shortest time.
-    pub suspicion: usize,
-    /// Factor of that time while no other member suspects the member.
-    pub lonely_suspicion: usize,
-    /// Interval between rounds of updates about members.
+    /// Interval between rounds of updates about members, while there are any.
     pub gossip_interval: Duration,
     /// Number of members that get the updates in each round.
     pub gossip_fan_out: usize,
@@ -92,11 +87,9 @@ pub struct Tuning {
 impl Default for Tuning {
     fn default() -> Self {
         Self {
-            probe_interval: Duration::from_millis(200),
+            probe_interval: Duration::from_secs(10),
             probe_timeout: Duration::from_millis(100),
-            indirect_probes: 4,
-            suspicion: 4,
-            lonely_suspicion: 2,
+            indirect_probes: 3,
             gossip_interval: Duration::from_millis(100),
             gossip_fan_out: 4,
             exchange_timeout: Duration::from_secs(2),
@@ -107,20 +100,20 @@ impl Default for Tuning {
 impl Tuning {
     pub(crate) fn options(&self) -> Options {
         // After it has removed dead nodes, memberlist leaves its list unsorted, and later indexes it out of bounds. So
-        // it keeps them. It also continues to send them messages, which heals partitions; `Wire::listener` redirects
-        // most of those.
+        // it keeps them.
         const KEEP_THE_DEAD: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-        // A member that misses all copies of an update finds out by comparing lists (`reconnect.rs`).
-        const REPETITIONS: usize = 3;
+        // A member that misses all copies of an update finds out by comparing lists.
+        const REPETITIONS: usize = 4;
+        // The lowest factor that memberlist handles. With it, a suspicion needs no confirmation by other members.
+        const SUSPICION: usize = 2;
         Options::lan()
             .with_retransmit_mult(REPETITIONS)
             .with_probe_interval(self.probe_interval)
             .with_probe_timeout(self.probe_timeout)
             .with_indirect_checks(self.indirect_probes)
-            .with_suspicion_mult(self.suspicion)
-            .with_suspicion_max_timeout_mult(self.lonely_suspicion)
-            .with_gossip_interval(self.gossip_interval)
-            .with_gossip_nodes(self.gossip_fan_out)
+            .with_suspicion_mult(SUSPICION)
+            // `broadcasts.rs` sends the updates.
+            .with_gossip_interval(Duration::ZERO)
             .with_timeout(self.exchange_timeout)
             .with_gossip_to_the_dead_time(KEEP_THE_DEAD)
             // A dead node may return at another address at once: its death is confirmed.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
+use gossip::detector::Detector;
 use gossip::{Gossip, Mark, Rng};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -21,14 +22,14 @@ use crate::membership::{Identity, JoinError, MemberEvent, Membership, Reports};
 use crate::message_queue::MessageQueue;
 use crate::metadata::{self, Metadata};
 use crate::network_faults::NetworkFaults;
-use crate::reconnect;
+use crate::probes::Signal;
 use crate::seal::Seals;
 use crate::settings::Settings;
 use crate::snapshot::Snapshot;
 use crate::transport;
 use crate::wire::Wire;
 
-/// Capacity of the queue of events. Further messages are dropped, and memberlist's events block it.
+/// Capacity of the queues of events and of signals. Further messages are dropped, and memberlist's events block it.
 const EVENTS: usize = 8192;
 /// Capacity of the queues of requests to the driver and to the manager of keys.
 const REQUESTS: usize = 1024;
@@ -85,26 +86,25 @@ pub(crate) async fn prepare(
     let sockets = transport::bind(address).map_err(bind)?;
     let mut seeds = Seeds::new(settings.seeds.clone(), settings.advertise)?;
     seeds.remember(settings.former_members.clone());
-    let (roster, members) = watch::channel(Arc::default());
+    let (roster, _) = watch::channel(Arc::default());
     let seals = Seals::new(&settings.keys);
-    let wire = Arc::new(Wire::new(seals, faults, members));
+    let wire = Arc::new(Wire::new(seals, faults));
     let process = u64::from_be_bytes(random());
 
     let (events, received) = mpsc::channel(EVENTS);
-    let (differing, differences) = mpsc::channel(1);
+    let (signals, signalled) = mpsc::channel(EVENTS);
     let digest = Arc::new(AtomicU64::new(0));
     let reports = Reports {
-        events: events.clone(),
-        differing,
+        events,
+        signals,
         digest: digest.clone(),
     };
     let identity = identity(&settings, process);
     let membership = Membership::start(identity, &settings.tuning, wire.clone(), sockets, reports);
     let membership = membership.await.map_err(io::Error::other).map_err(bind)?;
     let outside = Outside {
-        events,
         received,
-        differences,
+        signalled,
         digest,
         registration: seeds.register(settings.advertise),
         seeds,
@@ -115,9 +115,8 @@ pub(crate) async fn prepare(
 
 /// Parts that the tasks need.
 struct Outside {
-    events: mpsc::Sender<MemberEvent>,
     received: mpsc::Receiver<MemberEvent>,
-    differences: mpsc::Receiver<SocketAddr>,
+    signalled: mpsc::Receiver<Signal>,
     digest: Arc<AtomicU64>,
     seeds: Seeds,
     registration: Option<Registration>,
@@ -151,22 +150,18 @@ fn assemble(
     let mut helpers = JoinSet::new();
     helpers.spawn(carry);
     helpers.spawn(node.keeper(to_do).run());
-    helpers.spawn(reconnect::compare(
-        node.membership.clone(),
-        outside.differences,
-        outside.digest.clone(),
-    ));
-    helpers.spawn(reconnect::probe_dead(
-        node.membership.clone(),
-        node.roster.clone(),
-        Rng::new(rng.number()),
-    ));
     helpers.spawn(node.joiner(outside.seeds, rng).run(told));
 
     let own = (node.settings.node.clone(), process);
-    let register = MemberTable::new(own, node.started, outside.roster, outside.digest);
-    let events = (outside.events, outside.received);
-    let (driver, handle) = node.connect(gossip, register, events, helpers);
+    let register = MemberTable::new(
+        own,
+        node.started,
+        outside.roster,
+        outside.digest,
+        node.wire.broadcasts.clone(),
+    );
+    let inputs = (outside.received, outside.signalled);
+    let (driver, handle) = node.connect(gossip, register, inputs, helpers);
     (driver, handle, joined)
 }
 
@@ -222,13 +217,15 @@ impl Node {
         self,
         gossip: Gossip,
         register: MemberTable,
-        (events, received): (mpsc::Sender<MemberEvent>, mpsc::Receiver<MemberEvent>),
+        (events, signals): (mpsc::Receiver<MemberEvent>, mpsc::Receiver<Signal>),
         helpers: JoinSet<()>,
     ) -> (Driver, Handle) {
         let (requests, asked) = mpsc::channel(REQUESTS);
         let (applied, marks) = watch::channel(Mark::default());
         let (snapshots, seen) = watch::channel(Arc::new(Snapshot::of(&gossip)));
+        let rng = Rng::new(u64::from_be_bytes(random()));
         let driver = Driver {
+            detector: Detector::new(&self.settings.node, rng, gossip.next_comparison()),
             node: self.settings.node.clone(),
             process: self.process,
             gossip,
@@ -237,8 +234,8 @@ impl Node {
             queue: self.queue,
             wire: self.wire.clone(),
             inputs: Inputs {
-                events: received,
-                own: events,
+                events,
+                signals,
                 requests: asked,
                 applied: marks,
             },

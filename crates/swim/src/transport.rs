@@ -8,20 +8,22 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use arc_swap::ArcSwapOption;
+use gossip::Rng;
 use memberlist::agnostic::RuntimeLite as _;
 use memberlist::proto::Payload;
 use memberlist::tokio::{TokioRuntime, TokioSocketAddrResolver};
 use memberlist::transport::{
-    Packet, PacketProducer, PacketSubscriber, StreamProducer, StreamSubscriber, Transport,
+    Node, Packet, PacketProducer, PacketSubscriber, StreamProducer, StreamSubscriber, Transport,
     TransportError, packet_stream, promised_stream,
 };
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::duplicate_filter::DuplicateFilter;
+use crate::keys::random;
+use crate::probes::{self, Signal};
 use crate::refusal::Reason;
 use crate::seal::OVERHEAD;
 use crate::wire::Wire;
@@ -94,6 +96,9 @@ pub(crate) struct Options {
     pub(crate) wire: Arc<Wire>,
     pub(crate) datagrams: UdpSocket,
     pub(crate) connections: TcpListener,
+    pub(crate) signals: mpsc::Sender<Signal>,
+    /// Interval and fan-out of the rounds of updates about members.
+    pub(crate) rounds: (Duration, usize),
 }
 
 /// The sockets of one node.
@@ -102,8 +107,7 @@ pub(crate) struct Net {
     bind: SocketAddr,
     advertise: SocketAddr,
     wire: Arc<Wire>,
-    /// Taken when the node stops, so that the address is free at once.
-    datagrams: ArcSwapOption<UdpSocket>,
+    signals: mpsc::Sender<Signal>,
     packets: PacketSubscriber<SocketAddr, Instant>,
     streams: StreamSubscriber<SocketAddr, Connection>,
     /// Ended by `shutdown`, which memberlist calls through a shared reference.
@@ -140,9 +144,17 @@ impl Transport for Net {
         let (packet_tx, packets) = packet_stream::<Self>(PACKET_QUEUE);
         let (stream_tx, streams) = promised_stream::<Self>();
         let datagrams = Arc::new(options.datagrams);
-        options.wire.offer_inspection(stream_tx.clone());
+        options.wire.socket.store(Some(datagrams.clone()));
+        options.wire.connect(stream_tx.clone(), packet_tx.clone());
+        let own = Node::new(options.node.clone(), options.advertise);
         let tasks = vec![
-            tokio::spawn(receive(datagrams.clone(), options.wire.clone(), packet_tx)),
+            tokio::spawn(receive(
+                datagrams,
+                options.wire.clone(),
+                packet_tx,
+                options.signals.clone(),
+            )),
+            tokio::spawn(broadcast(options.wire.clone(), own, options.rounds)),
             tokio::spawn(accept(options.connections, options.wire.clone(), stream_tx)),
         ];
         Ok(Self {
@@ -150,7 +162,7 @@ impl Transport for Net {
             bind: options.bind,
             advertise: options.advertise,
             wire: options.wire,
-            datagrams: ArcSwapOption::new(Some(datagrams)),
+            signals: options.signals,
             packets,
             streams,
             tasks: Mutex::new(tasks),
@@ -190,11 +202,16 @@ impl Transport for Net {
         to: &SocketAddr,
         packet: Payload,
     ) -> Result<(usize, Instant), NetError> {
-        let socket = self.datagrams.load_full().ok_or_else(ended)?;
+        let socket = self.wire.socket.load_full().ok_or_else(ended)?;
         let sent = Instant::now();
-        let to = self.wire.listener(*to, packet.as_slice());
-        for datagram in self.wire.datagrams(to, packet.as_slice()) {
-            socket.send_to(&datagram, to).await?;
+        for doubt in probes::doubts(packet.as_slice(), &self.node) {
+            // memberlist sends each suspicion several times.
+            let _ = self.signals.try_send(doubt);
+        }
+        if self.wire.broadcasts.inspect(packet.as_slice()) {
+            for datagram in self.wire.datagrams(*to, packet.as_slice()) {
+                socket.send_to(&datagram, to).await?;
+            }
         }
         Ok((packet.as_slice().len(), sent))
     }
@@ -243,7 +260,7 @@ impl Transport for Net {
     }
 
     async fn shutdown(&self) -> Result<(), NetError> {
-        self.datagrams.store(None);
+        self.wire.socket.store(None);
         let tasks = {
             let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
             std::mem::take(&mut *tasks)
@@ -261,11 +278,19 @@ fn ended() -> io::Error {
     io::Error::new(io::ErrorKind::NotConnected, "the node has ended")
 }
 
-/// Passes datagrams of members to memberlist.
+/// Sends memberlist's updates about members.
+async fn broadcast(wire: Arc<Wire>, own: Node<Arc<str>, SocketAddr>, rounds: (Duration, usize)) {
+    let rng = Rng::new(u64::from_be_bytes(random()));
+    let deliver = |from, message| wire.deliver(from, message);
+    wire.broadcasts.run(own, rounds, rng, deliver).await;
+}
+
+/// Passes datagrams of members to memberlist, and their probes and answers to the detector.
 async fn receive(
     socket: Arc<UdpSocket>,
     wire: Arc<Wire>,
     packets: PacketProducer<SocketAddr, Instant>,
+    signals: mpsc::Sender<Signal>,
 ) {
     let mut buffer = vec![0; 1 << 16];
     let mut duplicates = DuplicateFilter::new(std::time::Instant::now());
@@ -285,6 +310,15 @@ async fn receive(
         else {
             continue;
         };
+        if let Some((signal, is_needed)) = probes::read(&message) {
+            if signals.try_send(signal).is_err() {
+                wire.traffic.passed_over();
+            }
+            if !is_needed {
+                continue;
+            }
+        }
+        wire.broadcasts.inspect(&message);
         let packet = Packet::new(from, received, message.into());
         if packets.send(packet).await.is_err() {
             return;

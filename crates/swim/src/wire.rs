@@ -2,18 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use memberlist::proto::MessageType;
-use memberlist::transport::StreamProducer;
-use tokio::sync::watch;
+use arc_swap::ArcSwapOption;
+use memberlist::transport::{Packet, PacketProducer, StreamProducer};
+use tokio::net::UdpSocket;
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
-use crate::member_table::{Presence, Roster};
+use crate::broadcasts::Broadcasts;
 use crate::network_faults::NetworkFaults;
 use crate::refusal::Refusals;
-use crate::round_trips::{RoundTrips, first_type};
+use crate::round_trips::RoundTrips;
 use crate::seal::{KeyId, Seals, Way};
 use crate::snapshot::Traffic;
 use crate::transport::Connection;
@@ -30,14 +32,16 @@ pub(crate) struct Wire {
     pub(crate) refusals: Refusals,
     pub(crate) traffic: Meter,
     pub(crate) round_trips: RoundTrips,
+    pub(crate) broadcasts: Arc<Broadcasts>,
+    /// Taken when the node stops, so that the address is free at once.
+    pub(crate) socket: ArcSwapOption<UdpSocket>,
     faults: Option<Arc<NetworkFaults>>,
-    roster: watch::Receiver<Arc<Roster>>,
-    /// Number of updates that were sent to another member than memberlist had chosen.
-    diverted: AtomicUsize,
     /// Members that have last used an old key. They get messages in both keys until they use the new one, so that they
     /// are always reachable. Almost always empty.
     behind: Mutex<BTreeMap<SocketAddr, KeyId>>,
+    fell_behind: Notify,
     inspection: OnceLock<StreamProducer<SocketAddr, Connection>>,
+    packets: OnceLock<PacketProducer<SocketAddr, Instant>>,
 }
 
 /// Counts the traffic of the sockets.
@@ -72,43 +76,41 @@ impl Meter {
 }
 
 impl Wire {
-    pub(crate) fn new(
-        seals: Seals,
-        faults: Option<Arc<NetworkFaults>>,
-        roster: watch::Receiver<Arc<Roster>>,
-    ) -> Self {
+    pub(crate) fn new(seals: Seals, faults: Option<Arc<NetworkFaults>>) -> Self {
         Self {
             seals,
             refusals: Refusals::default(),
             traffic: Meter::default(),
             round_trips: RoundTrips::default(),
             faults,
-            roster,
-            diverted: AtomicUsize::new(0),
+            broadcasts: Arc::default(),
+            socket: ArcSwapOption::empty(),
+            fell_behind: Notify::new(),
+            packets: OnceLock::new(),
             behind: Mutex::default(),
             inspection: OnceLock::new(),
         }
     }
 
-    /// The receiver of memberlist's message for this address.
-    ///
-    /// memberlist never forgets dead members (`settings.rs`), and would send them more and more of its updates.
-    /// Messages to members that are no longer listed here go to live ones in turn.
-    pub(crate) fn listener(&self, to: SocketAddr, message: &[u8]) -> SocketAddr {
-        let is_news = matches!(
-            first_type(message),
-            Some(MessageType::Alive | MessageType::Suspect | MessageType::Dead)
-        );
-        let roster = self.roster.borrow();
-        if !is_news || roster.values().any(|peer| peer.address == to) {
-            return to;
+    /// Sends a datagram in memberlist's format, unless the socket's buffer is full.
+    pub(crate) fn send(&self, to: SocketAddr, message: &[u8]) {
+        let Some(socket) = &*self.socket.load() else {
+            return;
+        };
+        for datagram in self.datagrams(to, message) {
+            if let Err(error) = socket.try_send_to(&datagram, to) {
+                tracing::debug!(%error, %to, "send a gossip datagram");
+            }
         }
-        let live = roster
-            .values()
-            .filter(|peer| peer.presence == Presence::Alive);
-        let live: Vec<_> = live.map(|peer| peer.address).collect();
-        let turn = self.diverted.fetch_add(1, Ordering::Relaxed);
-        live.get(turn % live.len().max(1)).copied().unwrap_or(to)
+    }
+
+    /// Hands a datagram of this process to memberlist, unless its queue is full.
+    pub(crate) fn deliver(&self, from: SocketAddr, message: Vec<u8>) {
+        let packet = Packet::new(from, Instant::now(), message.into());
+        let packets = self.packets.get();
+        if packets.is_some_and(|packets| packets.try_send(packet).is_err()) {
+            self.traffic.passed_over();
+        }
     }
 
     /// Encrypts a message for another member: once, or with both keys if it may know only the old one.
@@ -160,6 +162,13 @@ impl Wire {
         behind.keys().copied().collect()
     }
 
+    /// Waits until a member uses an old key.
+    pub(crate) async fn any_behind(&self) {
+        while self.behind().is_empty() {
+            self.fell_behind.notified().await;
+        }
+    }
+
     /// Also uses the previous key for a member, until it uses the new one.
     pub(crate) fn may_be_behind(&self, member: SocketAddr) {
         if let Some(previous) = self.seals.previous() {
@@ -178,6 +187,7 @@ impl Wire {
         let mut behind = self.behind.lock().unwrap_or_else(PoisonError::into_inner);
         if old && behind.len() < MAX_BEHIND {
             behind.insert(from, key);
+            self.fell_behind.notify_one();
         } else if !behind.is_empty() {
             behind.remove(&from);
         }
@@ -190,9 +200,14 @@ impl Wire {
             .is_some_and(|faults| faults.separates(other))
     }
 
-    /// Accepts requests of this process for memberlist.
-    pub(crate) fn offer_inspection(&self, streams: StreamProducer<SocketAddr, Connection>) {
+    /// Accepts requests and datagrams of this process for memberlist.
+    pub(crate) fn connect(
+        &self,
+        streams: StreamProducer<SocketAddr, Connection>,
+        packets: PacketProducer<SocketAddr, Instant>,
+    ) {
         let _ = self.inspection.set(streams);
+        let _ = self.packets.set(packets);
     }
 
     /// Requests the state that memberlist sends to other members, and waits for it.
@@ -209,44 +224,13 @@ impl Wire {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
-    use memberlist::proto::{Message, Ping, ProtoEncoder, Suspect};
-    use memberlist::transport::Node;
-
     use super::*;
     use crate::keys::{Key, KeyRing};
-    use crate::member_table::Peer;
 
     fn wire(keys: &[&Key]) -> Wire {
         let mut ring = KeyRing::in_memory(keys[0].clone());
         ring.keys = keys.iter().map(|&key| key.clone()).collect();
-        Wire::new(Seals::new(&ring), None, watch::channel(Arc::default()).1)
-    }
-
-    fn datagram(message: Message<Arc<str>, SocketAddr>) -> Vec<u8> {
-        let messages = [message];
-        let encoder = ProtoEncoder::new(1400).with_messages(&messages);
-        let datagram = encoder.encode().next().unwrap();
-        datagram.unwrap().as_slice().to_vec()
-    }
-
-    #[test]
-    fn news_for_the_forgotten_go_to_the_living() {
-        let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        let peer = |port| Peer::new(address(port), 1, Vec::new());
-        let dead = peer(2).gone(Presence::Dead, Instant::now());
-        let roster = [("a", peer(1)), ("b", dead), ("c", peer(3))];
-        let roster = roster.map(|(name, peer)| (name.parse().unwrap(), Arc::new(peer)));
-        let mut wire = wire(&[&Key::random()]);
-        wire.roster = watch::channel(Arc::new(roster.into())).1;
-
-        let update = datagram(Suspect::new(1, "a".into(), "c".into()).into());
-        let received = [1, 2, 8, 9].map(|port| wire.listener(address(port), &update).port());
-        assert_eq!(received, [1, 2, 1, 3]);
-        let node = || Node::new("d".into(), address(9));
-        let ping = datagram(Ping::new(1, node(), node()).into());
-        assert_eq!(wire.listener(address(9), &ping).port(), 9);
+        Wire::new(Seals::new(&ring), None)
     }
 
     /// Sends a message; returns how many datagrams were sent and how many were decrypted.

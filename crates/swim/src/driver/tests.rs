@@ -28,7 +28,7 @@ async fn who_leaves_does_not_wait_for_those_who_have_news() {
     let faults = Arc::new(NetworkFaults::default());
     let leaving = prepare(settings(1, &key), Some(faults.clone())).await;
     let (driver, leaving, _joined) = leaving.unwrap();
-    let events = driver.inputs.own.clone();
+    let events = driver.membership.events();
     tokio::spawn(driver.run());
     let silent = start(settings(2, &key), None).await.unwrap();
     let mut roster = leaving.roster.clone();

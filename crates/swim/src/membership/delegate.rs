@@ -17,6 +17,7 @@ use model::NodeName;
 use super::{Identity, Reports};
 use crate::member_table::Peer;
 use crate::metadata::{self, Difference};
+use crate::probes::{self, Signal};
 use crate::refusal::Reason;
 use crate::wire::Wire;
 
@@ -29,8 +30,6 @@ pub(crate) enum MemberEvent {
     Up { name: NodeName, peer: Peer },
     /// memberlist considers a member dead, or it has left.
     Down(NodeName),
-    /// A member that memberlist considers dead does not answer.
-    Dead(NodeName),
     /// A member has sent a message.
     Message(Vec<u8>),
 }
@@ -49,7 +48,7 @@ pub(super) struct Delegate {
     identity: Identity,
     meta: Meta,
     wire: Arc<Wire>,
-    reports: Reports,
+    pub(super) reports: Reports,
 }
 
 impl Delegate {
@@ -113,6 +112,8 @@ impl AliveDelegate for Delegate {
     type Error = Mismatch;
 
     async fn notify_alive(&self, node: Arc<Node>) -> Result<(), Mismatch> {
+        // Also called for each exchange of lists, after which memberlist may have updates of any kind.
+        self.wire.broadcasts.wake();
         self.check(&node)
             .inspect_err(|mismatch| self.count(mismatch, &node))
     }
@@ -164,6 +165,7 @@ impl EventDelegate for Delegate {
     }
 
     async fn notify_leave(&self, node: Arc<Node>) {
+        self.wire.broadcasts.wake();
         if let Ok(name) = node.id().parse()
             && *node.id() != self.own
         {
@@ -202,10 +204,11 @@ impl PingDelegate for Delegate {
     /// `_round_trip` is the time since the answer arrived, not since the probe was sent: the wire measures the real
     /// one.
     async fn notify_ping_complete(&self, node: Arc<Node>, _round_trip: Duration, digest: Bytes) {
-        let own = self.reports.digest.load(Ordering::Relaxed);
-        if *digest != own.to_be_bytes() {
-            // One difference at a time is enough.
-            let _ = self.reports.differing.try_send(*node.address());
+        if let (Ok(member), Some(digest)) = (node.id().parse(), probes::digest(&digest)) {
+            let _ = self
+                .reports
+                .signals
+                .try_send(Signal::Digest { member, digest });
         }
     }
 }
