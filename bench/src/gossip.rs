@@ -1,6 +1,7 @@
 //! How fast nodes hear of changes and of deaths, and what it costs them.
 
 mod cluster;
+mod processor;
 
 use std::time::{Duration, Instant};
 
@@ -41,7 +42,8 @@ pub(super) fn simulated() -> Vec<Row> {
     rows
 }
 
-/// Real members over real sockets: a change, a death, and quiet with a bad network.
+/// Real members over real sockets: a change, a death, and quiet, also with a bad network, and with half the
+/// CPU time that they use when they are quiet.
 pub(super) fn members(effort: &Effort) -> Result<Vec<Row>> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -49,21 +51,26 @@ pub(super) fn members(effort: &Effort) -> Result<Vec<Row>> {
         .context("start a runtime")?;
     let quiet = effort.window.max(QUIET);
     let mut rows = Vec::new();
-    for loss in [0, LOST_PER_MILLE] {
-        progress(&format!(
-            "detect: {MEMBERS} members, {loss} ‰ of datagrams lost"
-        ));
+    let mut needed = None;
+    for (loss, is_short) in [(0, false), (LOST_PER_MILLE, false), (0, true)] {
+        let case = if is_short {
+            "half-cpu".to_owned()
+        } else {
+            format!("loss-{loss}‰")
+        };
+        progress(&format!("detect: {MEMBERS} members, {case}"));
         let plan = Plan {
             members: MEMBERS,
             loss_per_mille: loss,
             changes: 2 * effort.rounds,
             deaths: effort.rounds,
             quiet,
+            processor: needed.filter(|_| is_short).map(|needed| needed / 2.0),
         };
         let report = runtime.block_on(cluster::measure(&plan))?;
-        let row = |what: &str, ours, unit| {
-            Row::absolute("detect", &format!("loss-{loss}‰-{what}"), ours, unit)
-        };
+        needed.get_or_insert(report.processor);
+        let row =
+            |what: &str, ours, unit| Row::absolute("detect", &format!("{case}-{what}"), ours, unit);
         let seconds =
             |times: &[Duration]| times.iter().map(Duration::as_secs_f64).collect::<Vec<_>>();
         for (what, times) in [("death", &report.deaths), ("change", &report.changes)] {

@@ -14,6 +14,8 @@ use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+use super::processor::Processor;
+
 /// Time between two starts: each is news for everybody, which two processors have to tell.
 const PACE: Duration = Duration::from_millis(10);
 /// How long anything may take that is waited for.
@@ -32,6 +34,8 @@ pub(super) struct Plan {
     pub(super) deaths: usize,
     /// How long the members are left alone, for traffic and false alarms.
     pub(super) quiet: Duration,
+    /// The share of a processor that each member has on average, once all know each other; `None` for no limit.
+    pub(super) processor: Option<f64>,
 }
 
 /// What was measured. A duration that reached a minute stands for "not within a minute".
@@ -51,7 +55,8 @@ pub(super) struct Report {
 
 /// Starts the members, does what is planned, and stops them.
 pub(super) async fn measure(plan: &Plan) -> Result<Report, StartError> {
-    let mut members = start_all(plan).await?;
+    let shared = Arc::new(Processor::default());
+    let mut members = start_all(plan, &shared).await?;
     let count = members.len();
     let alive = |snapshot: &Snapshot| {
         let liveness = snapshot.liveness.values();
@@ -63,6 +68,7 @@ pub(super) async fn measure(plan: &Plan) -> Result<Report, StartError> {
     // News of the last members are still being repeated.
     tokio::time::sleep(Duration::from_secs(2)).await;
 
+    shared.limit(plan.processor.map(|each| each * f64::from(plan.members)));
     let settled = Instant::now();
     let (bytes, processor) = (sent(&members), processor_time());
     tokio::time::sleep(plan.quiet).await;
@@ -82,6 +88,7 @@ pub(super) async fn measure(plan: &Plan) -> Result<Report, StartError> {
         .iter()
         .map(|one| false_alarms(one, &members, settled))
         .sum();
+    shared.limit(None);
     let mut ending = JoinSet::new();
     for member in members {
         ending.spawn(async move { member.cluster.stop().await });
@@ -102,7 +109,7 @@ struct One {
     cluster: Cluster,
 }
 
-async fn start_all(plan: &Plan) -> Result<Vec<One>, StartError> {
+async fn start_all(plan: &Plan, processor: &Arc<Processor>) -> Result<Vec<One>, StartError> {
     let key = Key::random();
     let mut members = Vec::new();
     let mut starting = JoinSet::new();
@@ -111,7 +118,7 @@ async fn start_all(plan: &Plan) -> Result<Vec<One>, StartError> {
         let settings = settings(number, &key);
         let faults = Arc::new(NetworkFaults::default());
         faults.lose(plan.loss_per_mille);
-        starting.spawn(start(settings, faults));
+        starting.spawn(start(settings, faults, processor.clone()));
     }
     while let Some(started) = starting.join_next().await {
         members.push(started.expect("a start does not panic")?);
@@ -123,11 +130,18 @@ async fn start_all(plan: &Plan) -> Result<Vec<One>, StartError> {
 ///
 /// As tasks of one runtime, hundreds of members would wait for each other at every step, and take
 /// that for silence. Members are processes of their own; threads come close to that.
-async fn start(settings: Settings, faults: Arc<NetworkFaults>) -> Result<One, StartError> {
+async fn start(
+    settings: Settings,
+    faults: Arc<NetworkFaults>,
+    processor: Arc<Processor>,
+) -> Result<One, StartError> {
     let name = settings.node.clone();
     let (started, start) = oneshot::channel();
     thread::spawn(move || {
-        let runtime = runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime::Builder::new_current_thread()
+            .enable_all()
+            .on_thread_park(move || processor.charge())
+            .build();
         let runtime = runtime.expect("a process has room for a few hundred small runtimes");
         runtime.block_on(async {
             let cluster = Cluster::start_with_faults(settings, faults).await;
