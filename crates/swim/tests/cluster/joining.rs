@@ -111,3 +111,39 @@ async fn a_node_that_is_its_own_seed_is_alone() {
     let node = Cluster::start(settings).await.unwrap();
     assert_eq!(alive(&node), 1);
 }
+
+#[tokio::test]
+async fn one_live_seed_among_many_is_found() {
+    let site = Site::new(78);
+    let first = site.start(1).await;
+    let mut settings = site.settings(2);
+    settings.former_members = (3..200).map(|number| site.address(number).into()).collect();
+    let second = Cluster::start(settings).await.unwrap();
+    all_see(&[first, second], 2).await;
+}
+
+#[tokio::test]
+async fn a_node_does_not_call_all_of_its_many_seeds_at_once() {
+    let site = Site::new(79);
+    let (called, mut calls) = tokio::sync::mpsc::unbounded_channel();
+    let mut settings = site.settings(1);
+    for address in (2..100).map(|number| site.address(number)) {
+        let listener = tokio::net::TcpListener::bind(address).await.unwrap();
+        let called = called.clone();
+        tokio::spawn(async move { called.send(listener.accept().await) });
+        settings.former_members.push(address.into());
+    }
+    // The clock stands still while a blocking task runs, so no later wave starts.
+    tokio::time::pause();
+    let (_running, ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || ended.recv());
+    tokio::spawn(Cluster::start(settings));
+    let mut open = Vec::new();
+    while open.len() < 8 {
+        open.extend(calls.recv().await);
+    }
+    for _ in 0..1_000 {
+        tokio::task::yield_now().await;
+    }
+    assert!(calls.is_empty());
+}
