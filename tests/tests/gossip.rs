@@ -10,7 +10,7 @@ use gossip::{Rng, Settings};
 use simulation::{Network, World, live, propagation};
 
 /// What the engine must not exceed at a thousand nodes: the aims of the design.
-const ALL: Duration = Duration::from_secs(1);
+const ALL: Duration = Duration::from_millis(200);
 const ALL_LOSSY: Duration = Duration::from_millis(1_500);
 const IDLE: u64 = 2_000;
 
@@ -37,7 +37,7 @@ fn a_seed_gives_the_same_world_again() {
 }
 
 #[test]
-fn a_thousand_nodes_hear_of_a_change_within_a_second() {
+fn a_thousand_nodes_hear_of_a_change_within_a_fifth_of_a_second() {
     let measured = propagation(1_000, 0.0, 1);
     println!("{measured:?}");
     assert!(measured.all <= ALL, "{measured:?}");

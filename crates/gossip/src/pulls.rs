@@ -12,12 +12,21 @@ use crate::message::Position;
 /// comparison finds the difference again.
 const TRIES: u32 = 5;
 
+/// Maximum number of tables whose requests are on their way. A joining node lacks thousands.
+const WINDOW: usize = 512;
+/// Number of unanswered requests that go to the same other member, in one message.
+const TOGETHER: usize = 32;
+
 /// Tables with missing records. Each is requested from one member at a time, so that nothing large arrives twice.
 #[derive(Debug, Default)]
 pub(crate) struct Pulls {
     owners: BTreeMap<NodeName, Pull>,
     /// No pull is due before that.
     next: Option<Instant>,
+    /// Number of pulls whose requests are on their way.
+    asked: usize,
+    /// The time at which due pulls were left for later, because too many were on their way.
+    postponed: Option<Instant>,
 }
 
 /// A table of which something is missing.
@@ -70,10 +79,11 @@ impl Pulls {
         now: Instant,
     ) -> Option<bool> {
         if !is_missing {
-            return self.owners.remove(owner).map(|pull| pull.is_fresh);
+            return self.remove(owner).map(|pull| pull.is_fresh);
         }
         let pull = self.owners.get_mut(owner)?;
         if pull.tries > 0 && pull.from == *by {
+            self.asked -= 1;
             pull.tries = 0;
             pull.due = now;
             self.next = Some(now);
@@ -82,13 +92,16 @@ impl Pulls {
     }
 
     /// Removes the request for a table.
-    pub(crate) fn remove(&mut self, owner: &NodeName) {
-        self.owners.remove(owner);
+    pub(crate) fn remove(&mut self, owner: &NodeName) -> Option<Pull> {
+        let pull = self.owners.remove(owner)?;
+        self.asked -= usize::from(pull.tries > 0);
+        Some(pull)
     }
 
     /// When the next request is due, or earlier.
-    pub(crate) const fn next(&self) -> Option<Instant> {
-        self.next
+    pub(crate) fn next(&self) -> Option<Instant> {
+        let postponed = self.postponed.filter(|_| self.asked <= WINDOW / 2);
+        self.next.into_iter().chain(postponed).min()
     }
 
     /// Takes the requests that are due. Members that do not answer until `again` are replaced.
@@ -98,24 +111,36 @@ impl Pulls {
         again: Instant,
         mut other: impl FnMut() -> Option<NodeName>,
     ) -> Vec<(NodeName, Pull)> {
-        if self.next.is_none_or(|next| now < next) {
+        if self.next().is_none_or(|next| now < next) {
             return Vec::new();
         }
         self.owners
             .retain(|_, pull| now < pull.due || pull.tries < TRIES);
-        let mut due = Vec::new();
+        self.asked = self.owners.values().filter(|pull| pull.tries > 0).count();
+        self.postponed = None;
+        let (mut due, mut repeated, mut next_member) = (Vec::new(), 0, None);
         for (owner, pull) in &mut self.owners {
             if pull.due > now {
                 continue;
             }
             if pull.tries > 0 {
-                pull.from = other().unwrap_or_else(|| pull.from.clone());
+                if repeated % TOGETHER == 0 {
+                    next_member = other();
+                }
+                repeated += 1;
+                pull.from = next_member.clone().unwrap_or_else(|| pull.from.clone());
+            } else if self.asked < WINDOW {
+                self.asked += 1;
+            } else {
+                self.postponed = Some(now);
+                continue;
             }
             pull.tries += 1;
             pull.due = again;
             due.push((owner.clone(), pull.clone()));
         }
-        self.next = self.owners.values().map(|pull| pull.due).min();
+        let times = self.owners.values().map(|pull| pull.due);
+        self.next = times.filter(|due| *due > now).min();
         due
     }
 }
@@ -152,6 +177,26 @@ mod tests {
         let tries = (1..10).map(|tries| asked(&mut pulls, now + tries * WAIT));
         assert_eq!(tries.flatten().collect::<Vec<_>>(), vec![name("other"); 4]);
         assert_eq!(pulls.next(), None);
+    }
+
+    #[test]
+    fn many_unanswered_requests_go_to_a_few_other_members() {
+        #[expect(clippy::disallowed_methods, reason = "a test has to begin somewhere")]
+        let now = Instant::now();
+        let mut pulls = Pulls::default();
+        for owner in 0..5_000 {
+            let pull = Pull::new(&name("first"), &Position::default(), now);
+            pulls.add(&name(&format!("n{owner}")), pull);
+        }
+        assert_eq!(asked(&mut pulls, now).len(), WINDOW);
+        assert_eq!(pulls.next(), Some(now + WAIT));
+        let mut members = 0;
+        let other = || {
+            members += 1;
+            Some(name("other"))
+        };
+        assert_eq!(pulls.take(now + WAIT, now + 2 * WAIT, other).len(), WINDOW);
+        assert_eq!(members, 16);
     }
 
     #[test]

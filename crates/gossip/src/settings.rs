@@ -54,7 +54,7 @@ impl Settings {
             fan_out: 5,
             first_fan_out: 16,
             repetitions: 2,
-            repeat_every: Duration::from_millis(100),
+            repeat_every: Duration::from_millis(60),
             pace: Duration::from_millis(10),
             compare_every: Duration::from_secs(1),
             pull_delay: Duration::from_millis(100),

@@ -87,6 +87,25 @@ impl TableStore {
         (latest, rest)
     }
 
+    /// Like [`TableStore::latest`], with the tables of another node's list added. `None` if that list was widened
+    /// already, if nothing would be added to it, or if all positions are not many more.
+    pub(crate) fn widen(
+        &self,
+        theirs: &[(NodeName, Position)],
+    ) -> Option<(Vec<(NodeName, Position)>, u64)> {
+        if theirs.len() > LATEST || self.len() <= 4 * LATEST {
+            return None;
+        }
+        let (mut positions, _) = self.latest();
+        for (owner, _) in theirs {
+            if positions.iter().all(|(listed, _)| listed != owner) {
+                positions.push((owner.clone(), self.position(owner)));
+            }
+        }
+        let rest = self.rest(&positions);
+        (positions.len() > LATEST).then_some((positions, rest))
+    }
+
     /// Minimum time for which something has been known here that is missing in a table up to a version.
     pub(crate) fn lag(&self, owner: &NodeName, version: u64, now: Instant) -> Duration {
         let latest = self.latest.iter().find(|latest| latest.owner == *owner);

@@ -1,7 +1,8 @@
 //! Anti-entropy: comparison of tables, and requests for missing records.
 //!
 //! The answer to a different summary has the latest changes of the other side, which in most cases are the difference.
-//! Only if they are not, all positions follow. Records are only sent on request here, and each node requests what it
+//! Otherwise a node with many tables adds its own latest changes, which may still be on their way. Only if those are not
+//! the difference either, all positions follow. Records are only sent on request here, and each node requests what it
 //! lacks from one member at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,10 @@ use crate::pulls::Pull;
 
 /// Maximum number of bytes that a member gets as answers between two comparisons. Further requests are not answered.
 const ANSWERS: usize = 16 * limits::MESSAGE;
+
+/// Maximum number of messages for one request: as many as the driver sends to a member at a time. The rest is requested
+/// again.
+const PIECES: usize = 16;
 
 type Positions = Vec<(NodeName, Position)>;
 
@@ -75,8 +80,11 @@ impl Gossip {
         }
         match scope {
             Scope::Latest { rest } if rest != self.tables.rest(theirs) => {
-                let positions = self.tables.positions();
-                self.answer_held(sender, Scope::All, positions);
+                let (scope, positions) = match self.tables.widen(theirs) {
+                    Some((positions, rest)) => (Scope::Latest { rest }, positions),
+                    None => (Scope::All, self.tables.positions()),
+                };
+                self.answer_held(sender, scope, positions);
             }
             Scope::Latest { .. } => answer.append(&mut missing),
             Scope::All => {
@@ -131,6 +139,9 @@ impl Gossip {
         let mut messages = Vec::new();
         let mut writer = Writer::new(&self.settings.node, Channel::Reliable);
         for (owner, theirs) in wanted {
+            if messages.len() == PIECES {
+                break;
+            }
             if let Some(part) = self.lacking(sender, owner, theirs) {
                 writer.add(&part);
             }

@@ -57,10 +57,16 @@ impl Gossip {
     /// Versions of each table in the last survey.
     #[must_use]
     pub fn convergence(&self, now: Instant) -> Vec<OwnerState> {
+        let agrees = |member: &&NodeName| matches!(self.survey.answers.get(*member), Some(Some(answer)) if answer.is_empty());
+        let others: Vec<_> = self
+            .members
+            .names()
+            .filter(|member| !agrees(member))
+            .collect();
         let tables = self.tables();
         tables
             .map(|(owner, table)| {
-                let members = self.members.names();
+                let members = others.iter();
                 let members: Vec<_> = members
                     .filter_map(|member| self.differs(owner, member, now))
                     .collect();

@@ -1,4 +1,5 @@
 mod confirmers;
+mod large;
 mod net;
 
 use std::time::Duration;

@@ -89,7 +89,9 @@ impl Table {
             self.forget();
         }
         let mut changed = false;
-        for record in &delta.records {
+        // Records arrive sorted, and insertions in that order leave the map's nodes half empty. The second pass fills them.
+        let every_second = |first| delta.records.iter().skip(first).step_by(2);
+        for record in every_second(0).chain(every_second(1)) {
             changed |= !self.held.contains(record.version) && self.put(record);
         }
         self.held = held;
