@@ -58,7 +58,7 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<swi
         let mut snapshots = cluster.snapshots();
         let snapshot = snapshots.borrow_and_update().clone();
         let presence = |node: &Node| {
-            let name = node.description.hostname.parse().ok()?;
+            let name: model::NodeName = node.description.hostname.parse().ok()?;
             Some(snapshot.liveness.get(&name)?.presence)
         };
         let (leader, index) = (manager.leader(), manager.index());

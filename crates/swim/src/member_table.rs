@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use gossip::Liveness;
 pub(crate) use gossip::Presence;
 use model::NodeName;
+use model::persistent::OrdMap;
 use tokio::sync::watch;
 use xxhash_rust::xxh64::xxh64;
 
@@ -57,7 +58,7 @@ impl Peer {
 #[derive(Debug)]
 pub(crate) struct MemberTable {
     roster: watch::Sender<Arc<Roster>>,
-    liveness: Arc<BTreeMap<NodeName, Liveness>>,
+    liveness: Arc<OrdMap<NodeName, Liveness>>,
     /// Sum of [`term`] over all live members. memberlist's tasks send it.
     digest: Arc<AtomicU64>,
     /// The dead and departed members, by the time of their end.
@@ -81,7 +82,7 @@ impl MemberTable {
         };
         Self {
             roster,
-            liveness: Arc::new([(node, own)].into()),
+            liveness: Arc::new(OrdMap::unit(node, own)),
             digest,
             ended: BTreeSet::new(),
             broadcasts,
@@ -100,7 +101,7 @@ impl MemberTable {
         self.digest.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn liveness(&self) -> Arc<BTreeMap<NodeName, Liveness>> {
+    pub(crate) fn liveness(&self) -> Arc<OrdMap<NodeName, Liveness>> {
         self.liveness.clone()
     }
 

@@ -1,12 +1,12 @@
 //! State of gossip for the rest of the program.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gossip::{Body, Gossip, Liveness, Mark, Tables};
 use model::NodeName;
+use model::persistent::OrdMap;
 
 /// A change of the own table: the new record of a key, or `None` to remove it.
 pub type Change = (String, Option<Body>);
@@ -16,8 +16,9 @@ pub type Change = (String, Option<Body>);
 pub struct Snapshot {
     /// Records of all owners, this node included.
     pub tables: Tables,
-    /// Liveness of owners. An owner that is not listed was never seen alive by this node.
-    pub liveness: Arc<BTreeMap<NodeName, Liveness>>,
+    /// Liveness of owners. An owner that is not listed was never seen alive by this node. Snapshots share the
+    /// unchanged entries.
+    pub liveness: Arc<OrdMap<NodeName, Liveness>>,
     /// Passed to [`Cluster::applied`](crate::Cluster::applied) once the snapshot is applied.
     pub mark: Mark,
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use model::edge::{
     Floating, HostAddresses, HostPort, Interface, InterfaceChoice, InterfaceError, OwnPort,
 };
+use model::persistent::OrdMap;
 use model::{NodeName, Sources};
 
 use super::effect::RequestId;
@@ -64,7 +65,7 @@ pub struct Members {
     /// The records of all nodes, this one included.
     pub tables: Tables,
     /// The nodes that this one has ever seen alive.
-    pub liveness: Arc<BTreeMap<NodeName, Liveness>>,
+    pub liveness: Arc<OrdMap<NodeName, Liveness>>,
 }
 
 /// The node at one moment.

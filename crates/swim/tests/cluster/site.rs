@@ -84,7 +84,9 @@ pub(crate) fn alive(node: &Cluster) -> usize {
 
 pub(crate) fn presence(node: &Cluster, of: &str) -> Option<Presence> {
     let snapshot = node.snapshots().borrow().clone();
-    let liveness = snapshot.liveness.get(&of.parse().unwrap())?;
+    let liveness = snapshot
+        .liveness
+        .get(&of.parse::<model::NodeName>().unwrap())?;
     Some(liveness.presence)
 }
 

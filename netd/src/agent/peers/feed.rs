@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use gossip::{Body, Table, Tables};
 use model::NodeName;
-use model::persistent::{Persistent as _, changed_keys, changes};
+use model::persistent::{OrdMap, Persistent as _, changed_keys, changes};
 use swim::{Liveness, Presence, Snapshot};
 use topology::cluster::{Owner, OwnerState, Owners, RecordMap};
 use topology::loads;
@@ -25,7 +25,7 @@ pub(super) struct Feed {
     node: NodeName,
     pub(super) owners: Owners,
     tables: Tables,
-    liveness: Arc<BTreeMap<NodeName, Liveness>>,
+    liveness: Arc<OrdMap<NodeName, Liveness>>,
     /// The nodes whose saved records stand in for those that gossip has not brought yet, with their number.
     restored: BTreeMap<NodeName, usize>,
     /// The other nodes about which tombstones are published.

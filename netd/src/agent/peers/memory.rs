@@ -495,7 +495,7 @@ mod tests {
                 presence: Presence::Alive,
                 since: deadline,
             };
-            let liveness = Arc::new([(n2.clone(), alive)].into());
+            let liveness = Arc::new(vec![(n2.clone(), alive)].into());
             let snapshot = Snapshot {
                 liveness,
                 ..snapshot
@@ -542,7 +542,7 @@ mod tests {
             presence: Presence::Alive,
             since: now,
         };
-        snapshot.liveness = Arc::new([(n2.clone(), alive)].into());
+        snapshot.liveness = Arc::new(vec![(n2.clone(), alive)].into());
         assert!(memory.of(&n2, &snapshot).is_none());
         memory.lives.insert(n2.to_string(), owner.life());
         assert!(memory.of(&n2, &snapshot).is_some(), "versions are missing");

@@ -71,7 +71,7 @@ impl Daemon {
     pub(super) fn members(&self) -> Members {
         Members {
             tables: self.tables.clone(),
-            liveness: self.liveness.clone().into(),
+            liveness: Arc::new(self.liveness.clone().into()),
         }
     }
 }
