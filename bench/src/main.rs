@@ -11,6 +11,7 @@ mod catalog;
 mod change;
 mod cluster;
 mod containers;
+mod counted;
 mod cpu;
 mod dns;
 mod encrypted;

@@ -6,9 +6,9 @@ use clap::ValueEnum;
 use crate::report::Row;
 use crate::traffic::Work;
 use crate::{
-    Effort, backup, catalog, change, cluster, containers, dns, encrypted, failover, flat, flows,
-    gossip, ingress, load, managers, masquerade, migrate, multicast, observe, overlay, packet,
-    policy, restart, scale, vip, volume,
+    Effort, backup, catalog, change, cluster, containers, counted, dns, encrypted, failover, flat,
+    flows, gossip, ingress, load, managers, masquerade, migrate, multicast, observe, overlay,
+    packet, policy, restart, scale, vip, volume,
 };
 
 /// A measurement.
@@ -56,6 +56,8 @@ pub(crate) enum Measurement {
     Flat100k,
     /// Run time of the programs for one packet, against that of a minimal one.
     PacketNs,
+    /// Executed instructions and hash look-ups of the programs, which are the same on every machine.
+    Counted,
     /// CPU time until all programs are loaded.
     Load,
     /// 10,000 services from empty.
@@ -147,6 +149,7 @@ pub(crate) fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>>
         Measurement::Flat10k => flat::to_10k(effort),
         Measurement::Flat100k => flat::to_100k(effort),
         Measurement::PacketNs => packet::run(effort),
+        Measurement::Counted => counted::run(),
         Measurement::Load => load::run(effort),
         Measurement::Restart => restart::run(effort),
         Measurement::Program10k => change::program(effort),

@@ -1,8 +1,8 @@
 //! Test labs: nodes as network namespaces on one machine, with real servers and clients.
 //!
 //! Tests work like an operator: they start programs, write files and open sockets. netd is not
-//! linked in, except for [`testrun`], which runs the eBPF programs alone. Errors are for people at
-//! a terminal, so `anyhow` is used throughout.
+//! linked in, except for [`testrun`] and [`counts`], which run the eBPF programs alone. Errors are for
+//! people at a terminal, so `anyhow` is used throughout.
 
 #![forbid(unsafe_code)]
 
@@ -13,6 +13,7 @@ pub mod capture;
 pub mod catalog;
 pub mod command;
 pub mod conda;
+pub mod counts;
 pub mod dockerd;
 pub mod http;
 pub mod image;

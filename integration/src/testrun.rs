@@ -163,23 +163,7 @@ impl Kernel {
     pub fn run(&self, program: Program, packet: &Packet) -> Result<RunResult> {
         let name = program.name();
         let found = self.programs.program(name).context(name)?;
-        let classifier: &SchedClassifier = found.try_into()?;
-        let mut frame = vec![0; LONGEST];
-        let context = context(packet);
-        let options = TestRunOptions {
-            data_in: Some(&packet.frame),
-            data_out: Some(&mut frame),
-            ctx_in: Some(&context),
-            ..TestRunOptions::new()
-        };
-        let result = classifier
-            .test_run(options)
-            .with_context(|| format!("run {name} on {packet:?}"))?;
-        frame.truncate(usize::try_from(result.data_size_out)?);
-        Ok(RunResult {
-            action: result.return_value.cast_signed(),
-            frame,
-        })
+        run(found.try_into()?, packet).with_context(|| format!("run {name} on {packet:?}"))
     }
 
     /// Measures the duration of a program, including the kernel's overhead for the measurement.
@@ -200,6 +184,24 @@ impl Kernel {
             .with_context(|| format!("time {name} on {packet:?}"))?;
         Ok(result.duration)
     }
+}
+
+/// Runs a loaded program on one packet.
+pub(crate) fn run(program: &SchedClassifier, packet: &Packet) -> Result<RunResult> {
+    let mut frame = vec![0; LONGEST];
+    let context = context(packet);
+    let options = TestRunOptions {
+        data_in: Some(&packet.frame),
+        data_out: Some(&mut frame),
+        ctx_in: Some(&context),
+        ..TestRunOptions::new()
+    };
+    let result = program.test_run(options)?;
+    frame.truncate(usize::try_from(result.data_size_out)?);
+    Ok(RunResult {
+        action: result.return_value.cast_signed(),
+        frame,
+    })
 }
 
 /// Path of the object created by `cargo xtask build`.

@@ -162,6 +162,33 @@ impl Loaded {
     }
 }
 
+/// The keys and values of a pinned map that is not per CPU, without the zeros of an array.
+///
+/// # Errors
+/// When the map cannot be listed.
+pub fn entries(pin: &Path) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let map = MapData::from_pin(pin).map_err(io::Error::other)?;
+    let (fd, kind) = (
+        map.fd().as_fd(),
+        map.info().and_then(|info| info.map_type()),
+    );
+    let (info, is_array) = (sys::map_info(fd)?, matches!(kind, Ok(MapType::Array)));
+    let mut keys = vec![0; (info.key_size * CHUNK) as usize];
+    let mut values = vec![0; (info.value_size * CHUNK) as usize];
+    let (mut cursor, mut entries) = (None, Vec::new());
+    loop {
+        let found = sys::lookup_batch(fd, &mut cursor, (&mut keys, &mut values), CHUNK);
+        let keys = keys.chunks(info.key_size as usize).take(found.count);
+        let chunk = keys.zip(values.chunks(info.value_size as usize));
+        let used = chunk.filter(|(_, value)| !is_array || value.iter().any(|byte| *byte != 0));
+        entries.extend(used.map(|(key, value)| (key.to_vec(), value.to_vec())));
+        match found.result {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(entries),
+            result => result?,
+        }
+    }
+}
+
 /// Tells this thread from all others on the machine.
 fn thread() -> i32 {
     rustix::thread::gettid().as_raw_nonzero().get()
