@@ -19,7 +19,7 @@ use super::{Effort, progress};
 
 /// Its VIPs are translated per packet.
 const NETWORK: &str = "bench";
-/// Its VIPs are translated where they are dialled.
+/// Its VIPs are translated where they are dialled, which is the default.
 const BY_SOCKET: &str = "sockets";
 /// The port of the VIPs.
 const VIP_PORT: u16 = 80;
@@ -30,11 +30,12 @@ const FIREWALL_VIP: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
 const PROXY_VIP: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 2);
 
 const COMPARISONS: &[Comparison] = &[
+    Comparison::new("socket", "vip by socket", "direct by socket"),
+    Comparison::new("socket-nftables", "vip by socket", "nftables"),
     Comparison::new("packet", "vip", "direct"),
     Comparison::new("packet-v6", "vip v6", "direct v6"),
     Comparison::new("packet-local", "vip local", "direct local"),
     Comparison::new("packet-device", "vip by device", "direct by device"),
-    Comparison::new("socket", "vip by socket", "direct by socket"),
     Comparison::new("packet-nftables", "vip", "nftables"),
     Comparison::new("packet-kernel-direct", "vip", "routed, direct"),
 ];
@@ -46,7 +47,10 @@ const OF_CONNECTIONS: &[Comparison] = &[
     Comparison::new("packet-idle", "vip", "direct to a task without service"),
 ];
 
-const PROXY: Comparison = Comparison::new("packet-haproxy", "vip", "haproxy");
+const OF_PROXY: &[Comparison] = &[
+    Comparison::new("socket-haproxy", "vip by socket", "haproxy"),
+    Comparison::new("packet-haproxy", "vip", "haproxy"),
+];
 
 const fn pod(task: &'static str, node: u8, host: u8) -> Pod {
     Pod { task, node, host }
@@ -99,7 +103,7 @@ pub(super) fn run(name: &'static str, work: Work, effort: &Effort) -> Result<Vec
     if relayed {
         let target = (Some(PROXY_VIP.into()), VIP_PORT);
         paths.push(fabric.path("haproxy", "kask", target)?);
-        comparisons.push(PROXY);
+        comparisons.extend_from_slice(OF_PROXY);
     }
     let contest = Contest {
         name,

@@ -39,6 +39,18 @@ pub(crate) fn service(net: NetId, header: &Header) -> Option<&'static Service> {
     Some(unsafe { &*service })
 }
 
+/// The service for all ports of a VIP.
+#[inline(always)]
+pub(crate) fn wildcard(net: NetId, header: &Header) -> Option<&'static Service> {
+    let service = SERVICES.get_ptr(ServiceKey {
+        net,
+        address: header.destination,
+        ..ServiceKey::default()
+    })?;
+    // SAFETY: as in `service`.
+    Some(unsafe { &*service })
+}
+
 /// Whether the packet may open a flow to this service.
 ///
 /// In the middle of a connection only Maglev hashing finds the backend that was chosen before, by this

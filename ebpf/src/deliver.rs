@@ -10,7 +10,7 @@ use abi::{
 use crate::{
     encapsulation,
     flows::Translation,
-    maps::{ENDPOINTS, SETTINGS},
+    maps::{ENDPOINTS, SETTINGS, first},
     rewrite, route,
     skb::Skb,
 };
@@ -18,8 +18,7 @@ use crate::{
 /// This node's settings.
 #[inline(always)]
 pub(crate) fn settings() -> Result<&'static Settings, DropReason> {
-    SETTINGS
-        .get(0)
+    first(&SETTINGS)
         .filter(|settings| settings.vxlan_ifindex != 0)
         .ok_or(DropReason::NotReady)
 }

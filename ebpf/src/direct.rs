@@ -15,7 +15,7 @@ use crate::{
     deliver,
     drops::now_ns,
     flows::{self, Opening},
-    maps::DIRECT_UNTIL,
+    maps::{DIRECT_UNTIL, first},
     size,
     skb::Skb,
     vip,
@@ -31,9 +31,7 @@ pub(crate) fn may_collide(header: &Header) -> bool {
         return true;
     }
     // False if this node has no translated direct connection.
-    DIRECT_UNTIL
-        .get(0)
-        .is_some_and(|until| *until != 0 && now_ns() < *until)
+    first(&DIRECT_UNTIL).is_some_and(|until| *until != 0 && now_ns() < *until)
 }
 
 /// Forwards the packet if it belongs to a translated connection.

@@ -16,7 +16,7 @@ use abi::{Address, DropReason, NetId, Settings, SizeProbe, TunnelKey, Verdict, V
 use crate::{
     global::global,
     link,
-    maps::{SENDERS, VTEP_IDS, VTEPS},
+    maps::{SENDERS, VTEP_IDS, VTEPS, first},
     size,
     skb::Skb,
 };
@@ -24,14 +24,15 @@ use crate::{
 pub(crate) use native::{Decapsulated, OuterHeaders, decapsulate, divert_fragment};
 
 /// Outer addresses and VNI of a received packet.
+#[repr(C, align(8))]
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Origin {
-    /// The network given by the VNI.
-    pub net: NetId,
     /// The outer source.
     pub remote: Address,
     /// The outer destination.
     pub(crate) local: Address,
+    /// The network given by the VNI.
+    pub net: NetId,
     /// Whether it came through the encrypted underlay.
     pub(crate) is_encrypted: bool,
 }
@@ -78,7 +79,7 @@ fn ends(
         return encrypted::ends(skb, number, mtu.into());
     }
     let remote = vtep(number).ok_or(DropReason::NoVtep)?;
-    Ok((remote, &vtep(0).ok_or(DropReason::NoVtep)?.address))
+    Ok((remote, &own().ok_or(DropReason::NoVtep)?.address))
 }
 
 global! {
@@ -154,7 +155,16 @@ pub(crate) fn is_node(address: &Address) -> bool {
 
 #[inline(always)]
 fn vtep(number: u32) -> Option<&'static Vtep> {
-    VTEPS
-        .get(number)
-        .filter(|vtep| !vtep.address.is_unspecified())
+    VTEPS.get(number).filter(is_used)
+}
+
+/// This node.
+#[inline(always)]
+fn own() -> Option<&'static Vtep> {
+    first(&VTEPS).filter(is_used)
+}
+
+#[inline(always)]
+fn is_used(vtep: &&Vtep) -> bool {
+    vtep.address != Address::UNSPECIFIED
 }

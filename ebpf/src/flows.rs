@@ -9,6 +9,7 @@ mod entry;
 mod fast_path;
 mod opening;
 mod peek;
+mod presence;
 
 use abi::{
     Address, Delivery, Direction, DropReason, FlowKey, FlowState, Header, NetId, Seen, Side,
@@ -19,7 +20,8 @@ pub(crate) use self::entry::ticks;
 use self::entry::{Entry, find, find_for, opposite};
 pub(crate) use self::fast_path::{FastPath, fast_path, fast_path_single, may_change};
 pub(crate) use self::opening::{Opening, open_forward, open_from_mesh, open_pair, translation};
-pub(crate) use self::peek::{has_live_flow, peek, translates_to};
+pub(crate) use self::peek::{has_live_flow, note_vacancy, peek, translates_to};
+pub(crate) use self::presence::may_exist;
 use crate::{
     balance,
     drops::now_ns,
@@ -29,7 +31,7 @@ use crate::{
 };
 
 /// Translation and delivery for packets of one direction of a flow.
-#[repr(C)]
+#[repr(C, align(8))]
 #[derive(Clone, Copy)]
 pub(crate) struct Translation {
     /// New address of the server side: the backend or the frontend.

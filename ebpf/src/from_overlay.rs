@@ -10,7 +10,7 @@ use crate::{
     answer::{self, ReplyPath},
     deliver::{self, policy},
     encapsulation::{self, Origin, encrypted},
-    flows::FastPath,
+    flows::{self, FastPath},
     link,
     maps::{NETWORKS, VTEP_IDS},
     mesh, multicast, recent, rewrite,
@@ -69,13 +69,14 @@ pub(crate) fn receive(
 /// Handles a packet of an overlay network other than the ingress network.
 #[inline(never)]
 fn in_network(skb: Skb, origin: &Origin, header: &mut Header) -> Result<Verdict, DropReason> {
-    let sender =
-        recent::endpoint(origin.net, &header.source).ok_or_else(|| unknown_sender(origin))?;
+    let epoch = recent::epoch().ok_or(DropReason::NotReady)?;
+    let sender = recent::endpoint_in(epoch, origin.net, &header.source)
+        .ok_or_else(|| unknown_sender(origin))?;
     authenticate(sender, origin)?;
     let vtep = sender.vtep;
     let mut target = header.destination;
     let mut is_reply = false;
-    if sender.flags & endpoint::BACKEND != 0 {
+    if sender.flags & endpoint::BACKEND != 0 && flows::may_exist(origin.net, header) {
         match vip::fast_path_reply(skb, origin.net, header) {
             FastPath::Hit(flow) => {
                 rewrite::source_here(skb, header, &flow.peer, flow.peer_port)?;
@@ -92,7 +93,7 @@ fn in_network(skb: Skb, origin: &Origin, header: &mut Header) -> Result<Verdict,
         }
     }
     let net = origin.net;
-    let task = local_task(net, &target)?;
+    let task = local_task(epoch, net, &target)?;
     let (server, port) = (&header.destination, header.destination_port);
     if !is_reply && policy::refuses(net, task.flags, header, server, port) {
         let back = ReplyPath::Overlay { net, vtep };
@@ -102,8 +103,8 @@ fn in_network(skb: Skb, origin: &Origin, header: &mut Header) -> Result<Verdict,
 }
 
 #[inline(always)]
-fn local_task(net: NetId, address: &Address) -> Result<&'static Endpoint, DropReason> {
-    let task = recent::endpoint(net, address).ok_or(DropReason::NoEndpoint)?;
+fn local_task(epoch: u64, net: NetId, address: &Address) -> Result<&'static Endpoint, DropReason> {
+    let task = recent::endpoint_in(epoch, net, address).ok_or(DropReason::NoEndpoint)?;
     if task.vtep != 0 || EndpointKind::from_u8(task.kind) != Some(EndpointKind::Task) {
         return Err(DropReason::NotLocal);
     }

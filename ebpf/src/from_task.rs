@@ -11,7 +11,7 @@ use crate::{
     deliver::{self, policy},
     direct,
     encapsulation::{self, fragmenter},
-    flows::FastPath,
+    flows::{self, FastPath},
     masquerade, mesh,
     mesh::Client,
     multicast, node, recent, rewrite, size,
@@ -22,7 +22,8 @@ use crate::{
 /// Handles a packet sent by a task.
 #[inline(always)]
 pub(crate) fn run(skb: Skb, header: &mut Header, parsed: Parsed) -> Result<Verdict, DropReason> {
-    let iface = recent::iface(skb.ifindex()).ok_or(DropReason::UnknownInterface)?;
+    let epoch = recent::epoch().ok_or(DropReason::NotReady)?;
+    let iface = recent::iface(epoch, skb.ifindex()).ok_or(DropReason::UnknownInterface)?;
     match parsed {
         Ok(()) => {}
         Err(HeaderError::Arp) => return answer::arp(skb, iface),
@@ -54,13 +55,18 @@ pub(crate) fn run(skb: Skb, header: &mut Header, parsed: Parsed) -> Result<Verdi
     if iface.flags & iface::GATEWAY != 0 {
         from_gateway(skb, iface, header)
     } else {
-        from_network(skb, iface, header)
+        from_network(skb, iface, header, epoch)
     }
 }
 
 /// From an attachment to an overlay network.
 #[inline(always)]
-fn from_network(skb: Skb, iface: &Iface, header: &mut Header) -> Result<Verdict, DropReason> {
+fn from_network(
+    skb: Skb,
+    iface: &Iface,
+    header: &mut Header,
+    epoch: u64,
+) -> Result<Verdict, DropReason> {
     if header.source != iface.v4 && header.source != iface.v6 {
         return Err(DropReason::SpoofedSource);
     }
@@ -69,7 +75,7 @@ fn from_network(skb: Skb, iface: &Iface, header: &mut Header) -> Result<Verdict,
         return Err(DropReason::CrossNetwork);
     }
     let net = iface.net;
-    let Some(target) = recent::endpoint(net, &header.destination) else {
+    let Some(target) = recent::endpoint_in(epoch, net, &header.destination) else {
         // Only its Ethernet address tells the broadcast of a subnet.
         let verdict = multicast::send(skb, header, iface)?;
         if verdict != Verdict::UNDECIDED {
@@ -124,11 +130,14 @@ fn reply_path(skb: Skb, iface: &Iface) -> ReplyPath {
 /// Fast path for a packet to another task, which may be the reply of a translated flow.
 #[inline(always)]
 fn fast_path(net: NetId, skb: Skb, iface: &Iface, target: &Endpoint, header: &Header) -> FastPath {
-    let collides = target.flags & endpoint::BACKEND != 0 && direct::may_collide(header);
+    let has_backend = target.flags & endpoint::BACKEND != 0 || iface.flags & iface::BACKEND != 0;
+    let has_flows = has_backend && flows::may_exist(net, header);
+    let collides =
+        has_flows && target.flags & endpoint::BACKEND != 0 && direct::may_collide(header);
     let fits = || !size::is_syn(header) && size::fits_unsegmented(skb, net, target.vtep);
     if collides || (target.vtep != 0 && !fits()) {
         FastPath::Slow
-    } else if iface.flags & iface::BACKEND != 0 {
+    } else if has_flows && iface.flags & iface::BACKEND != 0 {
         vip::fast_path_reply(skb, net, header)
     } else {
         FastPath::Miss
@@ -143,13 +152,15 @@ fn to_task(
     header: &mut Header,
 ) -> Result<Verdict, DropReason> {
     let net = iface.net;
-    if target.flags & endpoint::BACKEND != 0 && direct::may_collide(header) {
+    let has_flows = flows::may_exist(net, header);
+    if has_flows && target.flags & endpoint::BACKEND != 0 && direct::may_collide(header) {
         match direct::pass(skb, iface, target, header) {
             Err(DropReason::NoFlow) => {}
             verdict => return verdict,
         }
     }
-    if iface.flags & iface::BACKEND != 0
+    if has_flows
+        && iface.flags & iface::BACKEND != 0
         && let Some(translation) = vip::reply(skb, net, header)
     {
         vip::apply_reply(skb, header, translation)?;

@@ -10,7 +10,7 @@ use crate::{
     action::{self, Parsed},
     encapsulation::{self, Decapsulated, Origin, encrypted, routed},
     from_overlay, link,
-    maps::{SETTINGS, VTEPS},
+    maps::{SETTINGS, VTEPS, first},
     masquerade, mesh,
     skb::Skb,
 };
@@ -26,7 +26,7 @@ pub(crate) fn receive(skb: Skb) -> i32 {
     if !link::is_for_interface(skb) {
         return TC_ACT_UNSPEC;
     }
-    let Some(mut local) = VTEPS.get(0) else {
+    let Some(mut local) = first(&VTEPS) else {
         return TC_ACT_UNSPEC;
     };
     let is_encrypted = local.flags & vtep::ENCRYPTED != 0 && skb.ifindex() == local.ifindex;
@@ -36,7 +36,7 @@ pub(crate) fn receive(skb: Skb) -> i32 {
             Some(inside) if has_frame => local = inside,
             Some(_) | None => return TC_ACT_UNSPEC,
         }
-    } else if encrypted::is_forged(skb, ETHERNET) {
+    } else if encrypted::is_forged(skb, local, ETHERNET) {
         return action::end(skb, Observer::FromUplink, Err(DropReason::Unencrypted));
     }
     let mut origin = Origin::default();
@@ -92,7 +92,7 @@ fn run(skb: Skb, header: &mut Header, parsed: Parsed) -> Result<Verdict, DropRea
             return Ok(verdict);
         }
     }
-    let Some(settings) = SETTINGS.get(0) else {
+    let Some(settings) = first(&SETTINGS) else {
         return Ok(Verdict::PASS);
     };
     if settings.ingress_net.0 == 0

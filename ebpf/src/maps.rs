@@ -4,26 +4,29 @@
 //! of a flow cannot fail for lack of memory. The sizes suit a small node;
 //! netd changes them when it loads the object.
 //!
-//! On Linux 6.1 a program may use 64 maps, and two nearly do: a new per-CPU value has to share a slot.
+//! On Linux 6.1 a program may use 64 maps, so a new per-CPU value belongs in [`slots`].
+
+mod slots;
+
+use core::{ffi::c_void, ptr::NonNull};
 
 use abi::{
     Address, Affinity, AffinityKey, Backend, DropCounter, DropReason, EncryptedNetwork, Endpoint,
-    EndpointKey, ErrorCredit, Flow, FlowKey, FragmentKey, FragmentPorts, Header, Iface, Load,
-    Locality, NetId, Netns, Network, Path, Probe, PublishedKey, Quote, Service, ServiceKey,
-    Settings, SocketRole, SocketTranslation, SocketTranslations, Vtep,
+    EndpointKey, Flow, FlowKey, FragmentKey, FragmentPorts, Iface, Load, Locality, NetId, Netns,
+    Network, Path, Probe, PublishedKey, Service, ServiceKey, Settings, SocketRole,
+    SocketTranslation, SocketTranslations, Vtep,
 };
 use aya_ebpf::{
     bindings::BPF_F_NO_PREALLOC,
     btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, RingBuf, SkStorage},
+    helpers::generated::bpf_map_lookup_elem,
     macros::btf_map,
 };
 
+pub(crate) use self::slots::*;
 use crate::{
-    encapsulation::OuterHeaders,
-    flows::{Opening, Translation},
     recent::{self, RecentEndpoint, RecentIface, RecentPort},
-    route::{CachedRoute, FibLookup},
-    trace::PacketReason,
+    route::CachedRoute,
 };
 
 pub(crate) const GROWS: usize = BPF_F_NO_PREALLOC as usize;
@@ -136,9 +139,6 @@ pub(crate) static PROBE: Array<Probe, 1> = Array::new();
 #[btf_map]
 pub(crate) static SIGHTINGS: RingBuf<(), 65_536> = RingBuf::new();
 
-#[btf_map]
-pub(crate) static ERRORS: PerCpuArray<ErrorCredit, 1> = PerCpuArray::new();
-
 /// Whether the kernel rejects `BPF_F_IPV6`: see `skb::Skb::replace_in_pseudo_header`.
 #[btf_map]
 pub(crate) static REFUSES_IPV6: Array<u32, 1> = Array::new();
@@ -147,75 +147,6 @@ pub(crate) static REFUSES_IPV6: Array<u32, 1> = Array::new();
 /// monotonic clock; see `direct`.
 #[btf_map]
 pub(crate) static DIRECT_UNTIL: Array<u64, 1> = Array::new();
-
-// Per-CPU slots, for values that do not fit on the stack. They also reduce the verifier's states: a
-// value read back from a map is an unknown number.
-
-#[btf_map]
-pub(crate) static HEADER: PerCpuArray<Header, 1> = PerCpuArray::new();
-
-#[btf_map]
-pub(crate) static OPENING: PerCpuArray<Opening, 1> = PerCpuArray::new();
-
-#[btf_map]
-pub(crate) static TRANSLATION: PerCpuArray<Translation, 1> = PerCpuArray::new();
-
-/// Flow entries outside of their maps.
-#[derive(Clone, Copy)]
-pub(crate) enum FlowSlot {
-    /// The fast path's copy, without counters.
-    Settled,
-    New,
-}
-
-#[btf_map]
-static FLOW_COPIES: PerCpuArray<Flow, 2> = PerCpuArray::new();
-
-impl FlowSlot {
-    #[inline(always)]
-    pub(crate) fn get(self) -> Result<&'static mut Flow, DropReason> {
-        slot_at(&FLOW_COPIES, self as u32)
-    }
-}
-
-/// Keys of flows, which may be in use at the same time.
-#[derive(Clone, Copy)]
-pub(crate) enum KeySlot {
-    Kept,
-    Passed,
-    Opposite,
-    Opened,
-    Arrived,
-    Quoted,
-    Asked,
-}
-
-/// One map for all of them: Linux 6.1 allows a program 64.
-#[btf_map]
-static KEYS: PerCpuArray<FlowKey, 7> = PerCpuArray::new();
-
-impl KeySlot {
-    #[inline(always)]
-    pub(crate) fn get(self) -> Result<&'static mut FlowKey, DropReason> {
-        slot_at(&KEYS, self as u32)
-    }
-}
-
-/// The values that only fragments and errors need.
-#[repr(C)]
-pub(crate) struct Rare {
-    pub(crate) fragment: FragmentKey,
-    /// The packet that an ICMP error quotes.
-    pub(crate) quote: Quote,
-    /// The start of the packet that is being answered with an ICMP error.
-    pub(crate) answered: [u32; 14],
-}
-
-#[btf_map]
-pub(crate) static RARE: PerCpuArray<Rare, 1> = PerCpuArray::new();
-
-#[btf_map]
-pub(crate) static ROUTE: PerCpuArray<FibLookup, 1> = PerCpuArray::new();
 
 /// Cache of `ENDPOINTS`, indexed by a hash of network and address.
 #[btf_map]
@@ -236,31 +167,20 @@ pub(crate) static RECENT_PORTS: PerCpuArray<RecentPort, { recent::PORTS as usize
 #[btf_map]
 pub(crate) static WAYS: PerCpuArray<CachedRoute, 256> = PerCpuArray::new();
 
-#[btf_map]
-pub(crate) static OUTER: PerCpuArray<OuterHeaders, 1> = PerCpuArray::new();
+/// A key on the stack would cost three more instructions for each look-up.
+static FIRST: u32 = 0;
 
-/// A node as it is inside the encrypted underlay.
-#[btf_map]
-pub(crate) static INSIDE: PerCpuArray<Vtep, 1> = PerCpuArray::new();
-
-#[btf_map]
-pub(crate) static NOTE: PerCpuArray<PacketReason, 1> = PerCpuArray::new();
-
-/// This CPU's slot of a map with one entry.
+/// Looks up the first entry of any kind of array.
 #[inline(always)]
-pub(crate) fn slot<T>(map: &PerCpuArray<T, 1>) -> Result<&'static mut T, DropReason> {
-    slot_at(map, 0)
+fn first_entry<M>(map: &M) -> Option<NonNull<c_void>> {
+    let (map, key) = (core::ptr::from_ref(map), &raw const FIRST);
+    // SAFETY: the key has the size of an array's. The verifier refuses a pointer that is no map.
+    NonNull::new(unsafe { bpf_map_lookup_elem(map.cast_mut().cast(), key.cast()) })
 }
 
+/// The first entry of an array.
 #[inline(always)]
-fn slot_at<T, const N: usize>(
-    map: &PerCpuArray<T, N>,
-    index: u32,
-) -> Result<&'static mut T, DropReason> {
-    let slot = map.get_ptr_mut(index).ok_or(DropReason::NotReady)?;
-    // SAFETY: a per-CPU array's slot outlives the program, and no other program that uses it runs
-    // on this CPU in between: packet programs run with softirqs disabled and do not interrupt each
-    // other, and the socket hooks, which they may interrupt, use no slots. Each caller asks once
-    // per run, or no longer uses the earlier reference.
-    Ok(unsafe { &mut *slot })
+pub(crate) fn first<T, const N: usize>(map: &Array<T, N>) -> Option<&'static T> {
+    // SAFETY: the entries of an array outlive the program, and have this type.
+    first_entry(map).map(|entry| unsafe { entry.cast().as_ref() })
 }

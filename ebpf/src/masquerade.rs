@@ -10,7 +10,7 @@ use abi::{
     packet_length, protocol, tcp,
 };
 use aya_ebpf::{
-    btf_maps::{Array, HashMap, PerCpuArray},
+    btf_maps::{Array, HashMap},
     macros::btf_map,
 };
 
@@ -20,7 +20,7 @@ use crate::{
     flows, fragments,
     global::global,
     link,
-    maps::{GROWS, slot},
+    maps::{GROWS, NAT_SCRATCH, first, slot},
     recent, rewrite,
     route::NextHop,
     skb::{HelperRead, Skb},
@@ -32,12 +32,9 @@ static MASQUERADE: Array<PortRange, 1> = Array::new();
 #[btf_map]
 static MASQUERADED: HashMap<NatKey, NatEntry, 1024, GROWS> = HashMap::new();
 
-#[btf_map]
-static NAT_SCRATCH: PerCpuArray<Scratch, 1> = PerCpuArray::new();
-
 /// Values for one packet: the stack has no room for them.
 #[repr(C)]
-struct Scratch {
+pub(crate) struct Scratch {
     /// The packet's own key.
     key: NatKey,
     /// For a task's packet, the key by the node's port.
@@ -48,7 +45,7 @@ struct Scratch {
 /// The node's ports; `None` if nftables masquerades.
 #[inline(always)]
 pub(crate) fn ports() -> Option<&'static PortRange> {
-    MASQUERADE.get(0).filter(|it| it.first != 0)
+    first(&MASQUERADE).filter(|it| it.first != 0)
 }
 
 /// Whether [`receive`] might take the packet. Most packets are for the node itself, and cost no lookup.
@@ -118,7 +115,7 @@ fn receive_here(skb: Skb, header: &mut Header) -> Result<Verdict, DropReason> {
         return Ok(Verdict::PASS);
     };
     // The task has ended: the stack refuses the packet.
-    let Some(task) = recent::iface(entry.task) else {
+    let Some(task) = recent::epoch().and_then(|epoch| recent::iface(epoch, entry.task)) else {
         return Ok(Verdict::PASS);
     };
     packet::rewrite_destination(skb, header, &entry.address, entry.port)?;

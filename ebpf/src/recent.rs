@@ -7,7 +7,7 @@ use abi::{Address, Endpoint, Header, Iface, NetId, Settings};
 
 use crate::{
     deliver, flows,
-    maps::{CHANGED, IFACES, RECENT_ENDPOINTS, RECENT_IFACES, RECENT_PORTS},
+    maps::{CHANGED, IFACES, RECENT_ENDPOINTS, RECENT_IFACES, RECENT_PORTS, first},
     mesh,
 };
 
@@ -49,23 +49,27 @@ pub(crate) struct RecentPort {
 
 /// Version of the cached data. Changes with every update by user space, and at least every 2.6
 /// seconds, in case netd was killed before it announced an update. Both parts only increase, and so
-/// does the sum.
+/// does the sum. Read it before the map, so that a concurrent update invalidates the entry.
 #[inline(always)]
-fn epoch() -> Option<u64> {
-    Some(CHANGED.get(0)? + (flows::ticks() >> 8))
+pub(crate) fn epoch() -> Option<u64> {
+    Some(first(&CHANGED)? + (flows::ticks() >> 8))
 }
 
 /// As [`deliver::endpoint`], with a cache, for packet programs only: socket hooks may be
 /// interrupted. The result is valid until the next call.
 #[inline(always)]
 pub(crate) fn endpoint(net: NetId, address: &Address) -> Option<&'static Endpoint> {
+    endpoint_in(epoch()?, net, address)
+}
+
+/// As [`endpoint`], for a caller that has read the [`epoch`] in this run.
+#[inline(always)]
+pub(crate) fn endpoint_in(epoch: u64, net: NetId, address: &Address) -> Option<&'static Endpoint> {
     let [.., a, b] = address.words[3].to_ne_bytes();
     let place = (u32::from(a ^ b) ^ net.0) & (ENDPOINTS - 1);
     // SAFETY: a per-CPU array's slot outlives the program, and packets' programs do not interrupt each
     // other.
     let recent = unsafe { &mut *RECENT_ENDPOINTS.get_ptr_mut(place)? };
-    // Read before the map, so that a concurrent update invalidates the entry.
-    let epoch = epoch()?;
     let is_known = recent.epoch == epoch && recent.net == net && recent.address == *address;
     (is_known || recent.look_up(epoch, net, address)).then_some(&recent.endpoint)
 }
@@ -86,11 +90,10 @@ impl RecentEndpoint {
 
 /// The attachment of an interface. The result is valid until the next call.
 #[inline(always)]
-pub(crate) fn iface(ifindex: u32) -> Option<&'static Iface> {
+pub(crate) fn iface(epoch: u64, ifindex: u32) -> Option<&'static Iface> {
     let place = ifindex & (INTERFACES - 1);
     // SAFETY: as in `endpoint`.
     let recent = unsafe { &mut *RECENT_IFACES.get_ptr_mut(place)? };
-    let epoch = epoch()?;
     let is_known = recent.epoch == epoch && recent.ifindex == ifindex;
     (is_known || recent.look_up(epoch, ifindex)).then_some(&recent.iface)
 }

@@ -12,7 +12,7 @@ use crate::{
     answer,
     encapsulation::encrypted,
     global::global,
-    maps::{HEADER, PATHS, SETTINGS, slot},
+    maps::{HEADER, PATHS, SETTINGS, first, slot},
     skb::{HelperRead, Skb},
 };
 
@@ -87,7 +87,7 @@ global! {
 #[inline(always)]
 fn room_here(net: NetId, node: u32) -> u16 {
     let sending = encrypted::sending(net);
-    let own = sending.unwrap_or_else(|| SETTINGS.get(0).map_or(0, |it| it.overlay_mtu));
+    let own = sending.unwrap_or_else(|| first(&SETTINGS).map_or(0, |it| it.overlay_mtu));
     let Some(path) = PATHS.get_ptr_mut(node) else {
         return own;
     };

@@ -21,6 +21,7 @@ use aya_ebpf::{
     programs::TcContext,
 };
 
+use self::head::{Halves, Words, is_word_aligned};
 use crate::{global::global, maps::REFUSES_IPV6};
 
 /// Ethernet, IPv4 and TCP.
@@ -207,7 +208,7 @@ impl Skb {
         }
         // SAFETY: the kernel gives data and end of one buffer that is this program's to write, and
         // the value's bytes from `start` lie inside.
-        unsafe { core::ptr::write_unaligned(start as *mut T, *value) };
+        unsafe { (*(start as *mut Halves<T>)).0.0 = *value };
         true
     }
 
@@ -402,8 +403,13 @@ impl Skb {
         if start + N > end {
             return None;
         }
-        // SAFETY: the kernel gives data and end of one buffer, and N bytes from `start` lie inside.
-        Some(unsafe { core::ptr::read_unaligned(start as *const [u8; N]) })
+        Some(if is_word_aligned(offset) {
+            // SAFETY: the kernel gives data and end of one buffer, and N bytes from `start` lie inside.
+            unsafe { (*(start as *const Words<[u8; N]>)).0 }
+        } else {
+            // SAFETY: as above.
+            unsafe { (*(start as *const Halves<[u8; N]>)).0.0 }
+        })
     }
 
     /// Copies words from any offset.

@@ -13,7 +13,7 @@ use aya_ebpf::{
 use crate::{
     action::Decision,
     encapsulation,
-    maps::{HEADER, NOTE, PROBE, SIGHTINGS, slot},
+    maps::{HEADER, NOTE, PROBE, SIGHTINGS, first, slot},
     skb::Skb,
     socket::Dial,
 };
@@ -32,7 +32,7 @@ pub(crate) struct PacketReason {
 /// Whether tracing is on.
 #[inline(always)]
 pub(crate) fn is_enabled() -> bool {
-    PROBE.get(0).is_some_and(|probe| probe.until_ns != 0)
+    first(&PROBE).is_some_and(|probe| probe.until_ns != 0)
 }
 
 /// Records the result of a program, and applies it.

@@ -23,6 +23,8 @@ pub(super) struct Case {
     pub(super) action: i32,
     /// What opened the flow that the packet belongs to.
     opening: Option<(Program, Packet)>,
+    /// Whether the program encapsulates the packet itself, as by default; otherwise it leaves that to the VXLAN device.
+    is_native: bool,
 }
 
 /// Where packets are, and whose they are.
@@ -81,6 +83,7 @@ fn of(family: Family) -> Vec<Case> {
         packet: packet(place, family, from, to, tcp::ACK),
         action: action::REDIRECT,
         opening: None,
+        is_native: false,
     };
     let opened = |case: Case, place: Place, from: End, to: End| Case {
         opening: Some((place.program, packet(place, family, from, to, tcp::SYN))),
@@ -93,10 +96,8 @@ fn of(family: Family) -> Vec<Case> {
         at(Who::NearVip, scene::VIP_PORT),
         at(Who::FarVip, scene::VIP_PORT),
     );
-    let (near, far) = (
-        at(Who::Near, scene::TASK_PORT),
-        at(Who::Far, scene::TASK_PORT),
-    );
+    let task = |who| at(who, scene::TASK_PORT);
+    let (near, far) = (task(Who::Near), task(Who::Far));
     let (near_port, far_port) = (
         at(Who::Node, scene::NEAR_PORT),
         at(Who::Node, scene::FAR_PORT),
@@ -104,24 +105,9 @@ fn of(family: Family) -> Vec<Case> {
     let near_ingress = at(Who::NearIngress, scene::TASK_PORT);
     let elsewhere = at(Who::OtherNode, scene::NEAR_PORT);
     vec![
-        case(
-            "direct-local",
-            CLIENT,
-            client,
-            at(Who::Idle, scene::TASK_PORT),
-        ),
-        case(
-            "direct-remote",
-            CLIENT,
-            client,
-            at(Who::FarIdle, scene::TASK_PORT),
-        ),
-        case(
-            "direct-arrives",
-            OVERLAY,
-            at(Who::FarIdle, scene::TASK_PORT),
-            client,
-        ),
+        case("direct-local", CLIENT, client, task(Who::Idle)),
+        case("direct-remote", CLIENT, client, task(Who::FarIdle)),
+        case("direct-arrives", OVERLAY, task(Who::FarIdle), client),
         same("vip-local", CLIENT, client, near_vip),
         same("vip-remote", CLIENT, client, far_vip),
         opened(
@@ -149,13 +135,23 @@ fn of(family: Family) -> Vec<Case> {
             action: action::PASS,
             ..case("uplink-other", UPLINK, outsider, at(Who::Node, OWN_PORT))
         },
+        // The default path: connect(2) has put the backend in the place of the VIP.
+        Case {
+            is_native: true,
+            ..case("socket-remote", NEAR, near, far)
+        },
+        case("socket-arrives", OVERLAY, far, near),
     ]
 }
 
 impl Case {
     /// Fills the tables, establishes the flow, and checks that the packet goes where it should.
     pub(super) fn prepare(&self, kernel: &mut Kernel) -> Result<()> {
-        kernel.tables.fill(&scene::contents())?;
+        let mut contents = scene::contents();
+        if self.is_native {
+            scene::encapsulate_natively(&mut contents);
+        }
+        kernel.tables.fill(&contents)?;
         if let Some((program, packet)) = &self.opening {
             self.expect(kernel.run(*program, packet)?.action, action::REDIRECT)?;
             for (key, mut flow) in kernel.tables.flows(FlowTable::HalfOpen)? {

@@ -138,6 +138,13 @@ pub(super) fn contents() -> Contents {
     contents
 }
 
+/// Has the programs encapsulate the packets to the other node.
+pub(super) fn encapsulate_natively(contents: &mut Contents) {
+    contents.vteps.entry(OTHER).and_modify(|node| {
+        (node.next_hop, node.ifindex, node.flags) = (node.address, UPLINK, abi::vtep::NATIVE);
+    });
+}
+
 fn interfaces(contents: &mut Contents) {
     let tasks = [
         (CLIENT, Who::Client, 0),

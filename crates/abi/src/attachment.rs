@@ -3,7 +3,7 @@
 use crate::{Address, Mac, NetId};
 
 /// Value of `ifaces`, keyed by the ifindex (u32) of the host side of a task's veth.
-#[repr(C)]
+#[repr(C, align(8))]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Iface {
     /// The network; [`NetId::GATEWAY`] for a gateway attachment.
@@ -91,6 +91,8 @@ pub mod endpoint {
     pub const GUARDED: u8 = 1 << 3;
     /// That policy only counts.
     pub const AUDIT: u8 = 1 << 4;
+    /// The VIP has only the frontend for all ports, so that one is looked up first.
+    pub const ALL_PORTS: u8 = 1 << 5;
 }
 
 /// Kind of an endpoint address.
@@ -158,7 +160,7 @@ pub mod encrypted {
 
 /// Value of `vteps`, an array indexed by the node-local VTEP number. Slot 0 is this node; an unused
 /// slot is all zero.
-#[repr(C)]
+#[repr(C, align(8))]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Vtep {
     /// The node's underlay address; IPv4 mapped, or IPv6.

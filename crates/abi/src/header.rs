@@ -149,6 +149,9 @@ pub enum Fragment {
 }
 
 /// Parsed headers. Ports are 0 for protocols without ports and for later fragments.
+///
+/// Its alignment lets the programs compare an address in two steps.
+#[repr(align(8))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     /// IPv4 or IPv6.

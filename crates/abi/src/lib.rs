@@ -28,6 +28,7 @@ mod path;
 mod pick;
 mod pod;
 mod policy;
+pub mod presence;
 mod probe;
 mod quote;
 mod rate;

@@ -162,7 +162,8 @@ impl Inner {
     #[inline(always)]
     #[must_use]
     pub fn from_v4(bytes: &[u8; OVERHEAD_V4], length: u32) -> Option<Self> {
-        let word = |at: usize| u16::from_ne_bytes([bytes[at], bytes[at + 1]]);
+        // Whole chunks, or the programs would read byte by byte.
+        let word = |at: usize| u16::from_ne_bytes(bytes.as_chunks().0[at / 2]);
         let mut sum = 0;
         let mut at = 0;
         while at < 20 {
@@ -198,16 +199,17 @@ impl Inner {
     /// From the UDP header on.
     #[inline(always)]
     fn from_tunnel(bytes: &[u8; 30], length: u32) -> Option<Self> {
-        let word = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
+        let word = |at: usize| u16::from_be_bytes(bytes.as_chunks().0[at / 2]);
+        let long = |at: usize| u32::from_be_bytes(bytes.as_chunks().0[at / 4]);
         let is_plain = u32::from(word(4)) == length
             && word(6) == 0
-            && u32::from_be_bytes([bytes[8], bytes[9], bytes[10], bytes[11]]) == FLAGS
+            && long(8) == FLAGS
             && bytes[15] == 0
             && (word(28) == ethertype::IPV4 || word(28) == ethertype::IPV6);
         if !is_plain {
             return None;
         }
-        let net = NetId(u32::from_be_bytes([0, bytes[12], bytes[13], bytes[14]]));
+        let net = NetId(long(12) >> 8);
         let (_, ethernet) = bytes.split_first_chunk::<16>()?;
         Some(Self {
             net,

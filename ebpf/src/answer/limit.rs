@@ -3,7 +3,7 @@
 use crate::{
     drops::now_ns,
     global::global,
-    maps::{ERRORS, SETTINGS, slot},
+    maps::{ERRORS, SETTINGS, first, slot},
 };
 
 global! {
@@ -15,7 +15,7 @@ global! {
 fn admits_here() -> bool {
     // `deliver::settings` would fail until the VXLAN device exists, but packets are rejected
     // before, too.
-    let (Some(settings), Ok(credit)) = (SETTINGS.get(0), slot(&ERRORS)) else {
+    let (Some(settings), Ok(credit)) = (first(&SETTINGS), slot(&ERRORS)) else {
         return false;
     };
     credit.take(settings.errors_per_second, now_ns())

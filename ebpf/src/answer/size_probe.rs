@@ -6,7 +6,7 @@ use crate::{
     deliver,
     encapsulation::{self, Origin},
     global::global,
-    maps::PATHS,
+    maps::{PATHS, first},
     skb::Skb,
 };
 
@@ -30,7 +30,7 @@ fn answer_here(skb: Skb, origin: &Origin) -> Result<Verdict, DropReason> {
         return Ok(Verdict::CONSUMED);
     }
     // Network cards accept frames that are a little longer than their MTU.
-    let mtu = PATHS.get(0).map_or(0, |it| it.mtu);
+    let mtu = first(&PATHS).map_or(0, |it| it.mtu);
     if probe.size > mtu {
         return Ok(Verdict::CONSUMED);
     }

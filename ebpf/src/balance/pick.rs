@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Input of the backend selection.
-#[repr(C)]
+#[repr(C, align(8))]
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Request {
     /// The client.

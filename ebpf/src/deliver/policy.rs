@@ -12,7 +12,7 @@ use abi::{
 };
 use aya_ebpf::{
     bindings::{BPF_ANY, BPF_NOEXIST},
-    btf_maps::{HashMap, LpmTrie, LruHashMap, PerCpuArray, lpm_trie::Key},
+    btf_maps::{HashMap, LpmTrie, LruHashMap, lpm_trie::Key},
     helpers::generated::bpf_map_lookup_elem,
     macros::btf_map,
 };
@@ -21,7 +21,7 @@ use crate::{
     atomic,
     drops::now_ns,
     global::global,
-    maps::{ADDRESSES, GROWS, ROLES, slot},
+    maps::{ADDRESSES, GROWS, POLICY_KEYS, ROLES, slot},
     skb::Skb,
 };
 
@@ -42,13 +42,10 @@ static REPLIES: LruHashMap<ReplyKey, u64, 16_384> = LruHashMap::new();
 #[btf_map]
 static DENIALS: LruHashMap<DenialKey, DenialCount, 8192> = LruHashMap::new();
 
-#[btf_map]
-static POLICY_KEYS: PerCpuArray<Keys, 1> = PerCpuArray::new();
-
 /// Keys of the lookups for one packet: the stack has no room for them.
 #[repr(C)]
 #[derive(Clone, Copy)]
-struct Keys {
+pub(crate) struct Keys {
     count: DenialCount,
     endpoint: EndpointKey,
     rule: RuleKey,

@@ -8,7 +8,7 @@ use aya_ebpf::helpers::generated::bpf_check_mtu;
 use super::{Origin, native, vtep as node};
 use crate::{
     global::global,
-    maps::{ENCRYPTED, INSIDE, TUNNELS, VTEP_IDS, slot},
+    maps::{ENCRYPTED, INSIDE, TUNNELS, VTEP_IDS, VTEPS, first, slot},
     route,
     skb::Skb,
 };
@@ -19,7 +19,7 @@ const DESTINATION: usize = 24;
 /// The entry of an encrypted network, or of one that is being switched.
 #[inline(always)]
 fn network(net: NetId) -> Option<EncryptedNetwork> {
-    if node(0)?.flags & vtep::ENCRYPTED == 0 {
+    if first(&VTEPS)?.flags & vtep::ENCRYPTED == 0 {
         return None;
     }
     let network = ENCRYPTED.get_ptr(net)?;
@@ -119,12 +119,11 @@ pub(crate) fn check(origin: &Origin) -> Result<(), DropReason> {
     Ok(())
 }
 
-/// Whether a packet on an uplink is for this node's address inside the tunnel. `header` is the offset
-/// of its IP header.
+/// Whether a packet on an uplink is for this node's address inside the tunnel. `own` is this node, and
+/// `header` the offset of the IP header.
 #[inline(always)]
-pub(crate) fn is_forged(skb: Skb, header: usize) -> bool {
-    let has_networks = node(0).is_some_and(|it| it.flags & vtep::ENCRYPTED != 0);
-    has_networks
+pub(crate) fn is_forged(skb: Skb, own: &Vtep, header: usize) -> bool {
+    own.flags & vtep::ENCRYPTED != 0
         && skb.protocol() == u32::from(ethertype::IPV6.to_be())
         && is_for_tunnel(skb, header)
 }

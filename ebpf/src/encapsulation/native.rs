@@ -2,9 +2,9 @@
 //! node's IP stack. Uncommon packets are left to the device.
 
 use abi::{
-    Address, Bytes, DropReason, Fragment, Header, MeshDirection, MeshHeader, NetId, Settings,
-    Verdict, Vtep, ethertype, protocol, vtep,
-    vxlan::{self, Inner, OVERHEAD_V4, OVERHEAD_V6, Outer, OuterV4, OuterV6},
+    Address, Bytes, DropReason, Fragment, Head as _, Header, MeshDirection, MeshHeader, NetId,
+    Settings, Verdict, Vtep, ethertype, protocol, vtep,
+    vxlan::{self, Ethernet, Inner, OVERHEAD_V4, OVERHEAD_V6, Outer, OuterV4, OuterV6},
 };
 use aya_ebpf::{
     bindings::{
@@ -22,7 +22,7 @@ use super::Origin;
 use crate::{
     fragments,
     global::global,
-    maps::{OUTER, SETTINGS, slot},
+    maps::{OUTER, SETTINGS, first, slot},
     route::NextHop,
     skb::Skb,
 };
@@ -112,7 +112,7 @@ fn send_here(
     let room = slot(&OUTER)?;
     let is_done = if remote.address.is_v4() {
         room.v4.write(&outer);
-        room.v4.ethernet = skb.load(0).ok_or(DropReason::Truncated)?;
+        copy_ethernet(skb, &mut room.v4.ethernet)?;
         skb.adjust_room(
             GROWTH_V4,
             ENCAP_FLAGS | u64::from(BPF_F_ADJ_ROOM_ENCAP_L3_IPV4),
@@ -120,7 +120,7 @@ fn send_here(
         .then(|| store(skb, &room.v4, OVERHEAD_V4))
     } else {
         room.v6.write(&outer);
-        room.v6.ethernet = skb.load(0).ok_or(DropReason::Truncated)?;
+        copy_ethernet(skb, &mut room.v6.ethernet)?;
         skb.adjust_room(
             GROWTH_V6,
             ENCAP_FLAGS | u64::from(BPF_F_ADJ_ROOM_ENCAP_L3_IPV6),
@@ -135,6 +135,21 @@ fn send_here(
         Some(false) => Err(DropReason::Rewrite),
         None => Ok(Verdict::PASS),
     }
+}
+
+/// Copies the frame's Ethernet header, two bytes at a time.
+#[inline(always)]
+fn copy_ethernet(skb: Skb, to: &mut Ethernet) -> Result<(), DropReason> {
+    let start = skb.start::<ETHERNET>().ok_or(DropReason::Truncated)?;
+    let (to, _) = to.as_chunks_mut();
+    to[0] = start.half::<0>().to_ne_bytes();
+    to[1] = start.half::<2>().to_ne_bytes();
+    to[2] = start.half::<4>().to_ne_bytes();
+    to[3] = start.half::<6>().to_ne_bytes();
+    to[4] = start.half::<8>().to_ne_bytes();
+    to[5] = start.half::<10>().to_ne_bytes();
+    to[6] = start.half::<12>().to_ne_bytes();
+    Ok(())
 }
 
 /// Writes the first `length` octets of `head` after the outer Ethernet header.
@@ -166,7 +181,7 @@ pub(crate) enum Decapsulated {
 /// The sender is not checked here but in `from_overlay`, for both kinds of encapsulation.
 #[inline(never)]
 pub(crate) fn decapsulate(skb: Skb, local: &Vtep, origin: &mut Origin) -> Decapsulated {
-    let Some(settings) = SETTINGS.get(0) else {
+    let Some(settings) = first(&SETTINGS) else {
         return Decapsulated::No;
     };
     if local.flags & vtep::NATIVE == 0 {
@@ -228,7 +243,7 @@ pub(crate) fn divert_fragment(skb: Skb, local: &Vtep, header: &mut Header) -> bo
     {
         return false;
     }
-    let port = SETTINGS.get(0).map_or(0, |it| it.data_path_port);
+    let port = first(&SETTINGS).map_or(0, |it| it.data_path_port);
     let is_vxlan = if header.fragment == Fragment::Later {
         fragments::recall(OUTER_FRAGMENTS, header).is_ok()
     } else if header.destination_port == port {
@@ -243,24 +258,16 @@ pub(crate) fn divert_fragment(skb: Skb, local: &Vtep, header: &mut Header) -> bo
 
 #[inline(always)]
 fn read_v4(skb: Skb, settings: &Settings, local: &Vtep, origin: &mut Origin) -> Option<Inner> {
-    let start: [u8; 24] = skb.load(ETHERNET)?;
-    let port = u16::from_be_bytes([start[22], start[23]]);
-    let is_fragment = u16::from_be_bytes([start[6], start[7]]) & FRAGMENT != 0;
-    if start[9] != protocol::UDP || port != settings.data_path_port || is_fragment {
+    let start = skb.start::<38>()?;
+    let port = u16::from_be(start.half::<36>());
+    let is_fragment = start.half::<20>() & FRAGMENT.to_be() != 0;
+    if start.byte::<23>() != protocol::UDP || port != settings.data_path_port || is_fragment {
         return None;
     }
-    let word = |at: usize| {
-        Address::from_v4_word(u32::from_ne_bytes([
-            start[at],
-            start[at + 1],
-            start[at + 2],
-            start[at + 3],
-        ]))
-    };
-    if word(16) != local.address {
+    if Address::from_v4_word(start.word::<30>()) != local.address {
         return None;
     }
-    origin.remote = word(12);
+    origin.remote = Address::from_v4_word(start.word::<26>());
     origin.local = local.address;
     pull(skb, HEAD_V4);
     let bytes: [u8; OVERHEAD_V4] = skb.load(ETHERNET)?;

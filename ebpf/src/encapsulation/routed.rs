@@ -15,7 +15,14 @@ use aya_ebpf::{
 };
 
 use super::Origin;
-use crate::{answer, drops::now_ns, global::global, maps::GROWS, recent, skb::Skb};
+use crate::{
+    answer,
+    drops::now_ns,
+    global::global,
+    maps::{GROWS, first},
+    recent,
+    skb::Skb,
+};
 
 #[btf_map]
 static NEIGHBOURS: Array<Neighbour, 4096> = Array::new();
@@ -32,7 +39,7 @@ const UDP_HEADER: u32 = 8;
 /// Whether this node routes any subnet.
 #[inline(always)]
 pub(crate) fn is_enabled() -> bool {
-    NEIGHBOURS.get(0).is_some_and(|it| it.ifindex != 0)
+    first(&NEIGHBOURS).is_some_and(|it| it.ifindex != 0)
 }
 
 global! {

@@ -6,7 +6,7 @@ use abi::{
 };
 use aya_ebpf::bindings::BPF_NOEXIST;
 
-use super::{Translation, entry::find, keep_forward};
+use super::{Translation, entry::find, keep_forward, presence};
 use crate::{
     balance::Request,
     drops::now_ns,
@@ -17,13 +17,13 @@ use crate::{
 };
 
 /// Parameters of a new flow.
-#[repr(C)]
+#[repr(C, align(8))]
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Opening {
-    /// The network shared by client and backend.
-    pub(crate) net: NetId,
     /// The client address as the backend will see it.
     pub(crate) client: Address,
+    /// The network shared by client and backend.
+    pub(crate) net: NetId,
     /// The backend's number.
     pub(crate) backend: u32,
     /// The backend's address.
@@ -40,6 +40,8 @@ pub(crate) struct Opening {
     pub(crate) seen: u32,
     /// The backend to avoid because it has not answered this client, 0 for none.
     pub(crate) avoid: u32,
+    /// For [`open_from_mesh`]: not zero if no flow has the reverse key with the client's own port.
+    pub(crate) is_vacant: u32,
     /// The backend's port.
     pub(crate) port: u16,
     /// The client's port as the backend will see it; set when the flow is opened.
@@ -88,7 +90,7 @@ pub(crate) fn open_pair(
     header: &Header,
     opening: &mut Opening,
 ) -> Result<(), DropReason> {
-    open_reverse(skb, header, opening)?;
+    open_reverse::<false>(skb, header, opening)?;
     add_forward(header, opening)
 }
 
@@ -104,7 +106,7 @@ pub(crate) fn open_from_mesh(
     opening: &mut Opening,
 ) -> Result<(), DropReason> {
     opening.seen |= Seen::SINGLE | Seen::VIA_MESH;
-    open_reverse(skb, header, opening)?;
+    open_reverse::<true>(skb, header, opening)?;
     if opening.seen & Seen::SINGLE != 0 {
         return Ok(());
     }
@@ -134,7 +136,11 @@ fn add_forward(header: &Header, opening: &Opening) -> Result<(), DropReason> {
 /// # Errors
 /// [`DropReason::Collision`] if live flows use all attempted ports.
 #[inline(never)]
-fn open_reverse(skb: Skb, header: &Header, opening: &mut Opening) -> Result<(), DropReason> {
+fn open_reverse<const FROM_MESH: bool>(
+    skb: Skb,
+    header: &Header,
+    opening: &mut Opening,
+) -> Result<(), DropReason> {
     let has_ports = header.protocol == protocol::TCP || header.protocol == protocol::UDP;
     let tries = if has_ports { PORT_TRIES } else { 0 };
     let mut attempt = 0;
@@ -145,7 +151,8 @@ fn open_reverse(skb: Skb, header: &Header, opening: &mut Opening) -> Result<(), 
             opening.seen &= !Seen::SINGLE;
             alternate_port(header, attempt)
         };
-        if add_reverse(skb, header, opening, port) {
+        let is_vacant = FROM_MESH && attempt == 0 && opening.is_vacant != 0;
+        if add_reverse(skb, header, opening, port, is_vacant) {
             opening.client_port = port;
             return Ok(());
         }
@@ -158,7 +165,7 @@ global! {
     fn alternate_port(header: &Header, attempt: u32) -> u16 = alternate_port_here as alternate_port;
 
     /// Adds the reverse entry for this client port; false if a live flow has the key.
-    fn add_reverse(skb: Skb, header: &Header, opening: &Opening, port: u16) -> bool
+    fn add_reverse(skb: Skb, header: &Header, opening: &Opening, port: u16, is_vacant: bool) -> bool
         = add_reverse_here as add_reverse;
 }
 
@@ -170,7 +177,13 @@ fn alternate_port_here(header: &Header, attempt: u32) -> u16 {
 }
 
 #[inline(always)]
-fn add_reverse_here(skb: Skb, header: &Header, opening: &Opening, port: u16) -> bool {
+fn add_reverse_here(
+    skb: Skb,
+    header: &Header,
+    opening: &Opening,
+    port: u16,
+    is_vacant: bool,
+) -> bool {
     let Ok(key) = KeySlot::Opened.get() else {
         return false;
     };
@@ -182,7 +195,7 @@ fn add_reverse_here(skb: Skb, header: &Header, opening: &Opening, port: u16) -> 
     key.protocol = header.protocol;
     key.side = Side::Reverse as u8;
     key.reserved = 0;
-    if !remove_stale(key, header) {
+    if !is_vacant && !remove_stale(key, header) {
         return false;
     }
     let Ok(reverse) = FlowSlot::New.get() else {
@@ -191,7 +204,9 @@ fn add_reverse_here(skb: Skb, header: &Header, opening: &Opening, port: u16) -> 
     fill(reverse, skb, header, opening);
     reverse.delivery = opening.reply;
     reverse.confirmed = key.tag();
+    let key = &*key;
     let is_new = EMBRYOS.insert(key, reverse, u64::from(BPF_NOEXIST)).is_ok();
+    presence::note(key);
     if is_new && opening.seen & Seen::VIA_MESH == 0 {
         loads::picked(opening.backend);
     }

@@ -4,13 +4,14 @@ use abi::{FlowKey, Header, NetId, Seen, Side, delivery};
 
 use super::{
     Opening, Translation,
-    entry::{Entry, find, opposite},
+    entry::{Entry, find, find_for, opposite},
     forward_key, keep, keep_forward, passed,
 };
 use crate::{
     drops::now_ns,
     global::global,
     maps::{TRANSLATION, slot},
+    size,
 };
 
 global! {
@@ -54,6 +55,17 @@ fn live(key: &FlowKey) -> Option<Entry> {
         return None;
     }
     Some(entry)
+}
+
+/// Whether the packet is a SYN, and no flow has this key, live or not. Stores the result in [`Opening::is_vacant`].
+#[inline(never)]
+pub(crate) fn note_vacancy(key: &FlowKey, header: &Header) -> bool {
+    let Ok(opening) = Opening::slot() else {
+        return false;
+    };
+    let is_vacant = size::is_syn(header) && find_for(key, header).is_none();
+    opening.is_vacant = is_vacant.into();
+    is_vacant
 }
 
 /// Whether this node translates the client's packets to this local backend.

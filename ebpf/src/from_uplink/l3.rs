@@ -7,7 +7,7 @@ use aya_ebpf::{bindings::TC_ACT_UNSPEC, helpers::generated::bpf_skb_change_head}
 use crate::{
     action,
     encapsulation::encrypted,
-    maps::{HEADER, SETTINGS, slot},
+    maps::{HEADER, SETTINGS, VTEPS, first, slot},
     masquerade, mesh,
     skb::{HelperRead, Skb},
 };
@@ -46,10 +46,10 @@ impl Bytes for L3Packet {
 /// Handles a packet; returns the kernel's action.
 #[inline(always)]
 pub(crate) fn receive(skb: Skb) -> i32 {
-    if encrypted::is_forged(skb, 0) {
+    if first(&VTEPS).is_some_and(|own| encrypted::is_forged(skb, own, 0)) {
         return action::end(skb, Observer::FromUplink, Err(DropReason::Unencrypted));
     }
-    let (Some(settings), Ok(header)) = (SETTINGS.get(0), slot(&HEADER)) else {
+    let (Some(settings), Ok(header)) = (first(&SETTINGS), slot(&HEADER)) else {
         return TC_ACT_UNSPEC;
     };
     if !read(skb, header)

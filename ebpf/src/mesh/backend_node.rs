@@ -65,6 +65,7 @@ pub(super) fn forward(
             let is_same = is_direct == wants_direct(mesh) && flow.via == vtep;
             Some(is_same && flow.delivery.previous() == mesh.relay())
         }
+        FastPath::Miss | FastPath::Slow if flows::note_vacancy(key, header) => None,
         FastPath::Miss | FastPath::Slow => {
             // The routes may have changed since the last validation.
             let owned = flows::by_owner(skb, key, Direction::Forward, header);

@@ -17,7 +17,14 @@ use aya_ebpf::{
     macros::btf_map,
 };
 
-use crate::{drops::now_ns, fragments, global::global, maps::KeySlot, route, skb::Skb};
+use crate::{
+    drops::now_ns,
+    fragments,
+    global::global,
+    maps::{KeySlot, first},
+    route,
+    skb::Skb,
+};
 
 #[btf_map]
 static FIREWALL: Array<FirewallState, 1> = Array::new();
@@ -86,8 +93,7 @@ fn decide_here(skb: Skb, net: NetId, header: &Header) -> Result<Verdict, DropRea
 /// While netd does not run, the host may get rules at any time. Without a sink no client would be admitted, so the last result holds then.
 #[inline(always)]
 fn must_ask(now: u64) -> bool {
-    FIREWALL
-        .get(0)
+    first(&FIREWALL)
         .is_some_and(|state| state.has_rules != 0 || (state.valid_until_ns < now && sink::exists()))
 }
 

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     flows,
     global::global,
-    maps::{IFACES, ROUTE, SETTINGS, slot},
+    maps::{IFACES, ROUTE, SETTINGS, first, slot},
     skb::Skb,
 };
 
@@ -86,7 +86,7 @@ fn limit_mtu(entry: &mut NatEntry, remote: &Address, task_mtu: u16) {
 #[inline(never)]
 fn look_up(skb: Skb, lookup: &mut FibLookup, key: &NatKey, length: u16, flags: u32) -> i64 {
     // Not loopback: routing rules for that interface are meant for the host's own processes.
-    let input = SETTINGS.get(0).map_or(0, |it| it.vxlan_ifindex);
+    let input = first(&SETTINGS).map_or(0, |it| it.vxlan_ifindex);
     fill(lookup, input, &key.remote, &key.local);
     let ([a, b], [c, d], [e, f]) = (
         key.local_port.to_be_bytes(),

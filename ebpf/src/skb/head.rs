@@ -14,6 +14,24 @@ pub(crate) struct Start<const N: usize> {
     data: usize,
 }
 
+/// A value at an even offset of the packet. Without a known alignment, the compiler copies byte by byte.
+#[repr(C, align(2))]
+pub(super) struct Halves<T>(pub(super) Packed<T>);
+
+/// A value without its own alignment.
+#[repr(C, packed)]
+pub(super) struct Packed<T>(pub(super) T);
+
+/// A value at an offset that [`is_word_aligned`].
+#[repr(C, align(4))]
+pub(super) struct Words<T>(pub(super) T);
+
+/// Whether an offset is aligned as the IP header is.
+#[inline(always)]
+pub(super) const fn is_word_aligned(offset: usize) -> bool {
+    offset % 4 == 2
+}
+
 impl Skb {
     /// The first `N` bytes; `None` if they are not all linear.
     #[inline(always)]

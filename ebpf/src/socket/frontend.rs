@@ -1,14 +1,14 @@
 //! Frontend lookup for the socket hooks.
 
 use abi::{
-    Address, DropReason, EndpointKind, Header, NetId, Netns, Service, netns, netns_network,
-    service_flag,
+    Address, DropReason, EndpointKind, Header, NetId, Netns, Service, endpoint, netns,
+    netns_network, service_flag,
 };
 
 use super::Dial;
 use crate::{
     balance, deliver,
-    maps::{ADDRESSES, SETTINGS},
+    maps::{ADDRESSES, SETTINGS, first},
     mesh,
 };
 
@@ -57,7 +57,12 @@ pub(super) fn find(
         if !is_vip || network.flags & netns_network::PER_PACKET != 0 {
             return Ok(None);
         }
-        let service = balance::service(net, header).ok_or(DropReason::NoPort)?;
+        // The flag and the frontends do not change at the same moment.
+        let service = (endpoint.flags & endpoint::ALL_PORTS != 0)
+            .then(|| balance::wildcard(net, header))
+            .flatten()
+            .or_else(|| balance::service(net, header))
+            .ok_or(DropReason::NoPort)?;
         return Ok(Some(Frontend { service, net }));
     }
     Ok(None)
@@ -72,9 +77,7 @@ pub(super) fn published(header: &Header) -> Option<&'static Service> {
     } else {
         Address::UNSPECIFIED
     };
-    let is_addressed = SETTINGS
-        .get(0)
-        .is_some_and(|settings| settings.addressed_ports != 0);
+    let is_addressed = first(&SETTINGS).is_some_and(|settings| settings.addressed_ports != 0);
     let service = is_addressed
         .then(|| mesh::published_on(header, header.destination))
         .flatten()

@@ -18,7 +18,7 @@ use aya_ebpf::{
 use super::ALLOW;
 use crate::{
     atomic,
-    maps::{ENDPOINTS, GROWS, NETNS, SETTINGS},
+    maps::{ENDPOINTS, GROWS, NETNS, SETTINGS, first},
 };
 
 #[btf_map]
@@ -88,7 +88,7 @@ fn task(context: &SockOpsContext) -> Option<u64> {
 /// Whether the socket has the task's address in the ingress network, from which no connection can start.
 #[inline(always)]
 fn is_published(context: &SockOpsContext) -> bool {
-    SETTINGS.get(0).is_some_and(|settings| {
+    first(&SETTINGS).is_some_and(|settings| {
         let key = EndpointKey {
             net: settings.ingress_net,
             address: address!(context, local_ip4, local_ip6),

@@ -6,7 +6,7 @@ use std::fmt;
 use abi::{
     Address, Affinity, AffinityKey, Backend, DropCounter, DropReason, Endpoint, EndpointKey, Flow,
     FlowKey, FragmentKey, FragmentPorts, Iface, Load, Locality, NetId, Network, Probe,
-    PublishedKey, Service, ServiceKey, Settings, TraceRecord, Vtep,
+    PublishedKey, Service, ServiceKey, Settings, TraceRecord, Vtep, presence, protocol,
 };
 use anyhow::{Context, Result};
 use aya::maps::{Array, HashMap, MapData, PerCpuArray, RingBuf};
@@ -61,6 +61,7 @@ pub struct Tables {
     picks: Array<MapData, u32>,
     backends: Hash<u32, Backend>,
     loads: Hash<u32, Load>,
+    presence: Array<MapData, u32>,
     shares: Array<MapData, i32>,
     fragments: Hash<FragmentKey, FragmentPorts>,
     drops: PerCpuArray<MapData, DropCounter>,
@@ -113,6 +114,7 @@ impl Tables {
             picks: take!(ebpf, "PICKS"),
             backends: take!(ebpf, "BACKENDS"),
             loads: take!(ebpf, "LOADS"),
+            presence: take!(ebpf, "PRESENCE"),
             shares: take!(ebpf, "SHARES"),
             fragments: take!(ebpf, "FRAGMENTS"),
             drops: take!(ebpf, "DROPS"),
@@ -137,6 +139,12 @@ impl Tables {
         empty(&mut self.fragments)?;
         empty(&mut self.affinities)?;
         empty(&mut self.localities)?;
+        for net in contents.networks.keys() {
+            for protocol in [protocol::TCP, protocol::UDP] {
+                let slot = presence::slot(*net, protocol);
+                self.presence.set(slot, presence::ABSENT, 0)?;
+            }
+        }
         self.settings.set(0, contents.settings, 0)?;
         replace(&mut self.ifaces, &contents.ifaces)?;
         replace(&mut self.networks, &contents.networks)?;
@@ -228,6 +236,8 @@ impl Tables {
     /// # Errors
     /// When the kernel refuses.
     pub fn set_flow(&mut self, table: FlowTable, key: &FlowKey, flow: &Flow) -> Result<()> {
+        let slot = presence::slot(key.net, key.protocol);
+        self.presence.set(slot, presence::PRESENT, 0)?;
         let table = match table {
             FlowTable::Established => &mut self.flows,
             FlowTable::HalfOpen => &mut self.embryos,

@@ -15,6 +15,7 @@ mod connection;
 mod corrupt;
 mod direct_return;
 mod distribution;
+mod executed;
 mod headers;
 mod interleavings;
 mod known_issues;

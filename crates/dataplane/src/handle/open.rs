@@ -68,7 +68,9 @@ impl Dataplane {
         let firewall = Watcher::start(maps.firewall.clone())
             .await
             .map_err(refused)?;
+        maps.forget_presence().map_err(refused)?;
         let adopted = programs.adopt().map_err(refused)?;
+        maps.settle_presence().map_err(refused)?;
         let attach = programs.attach_method().as_str();
         tracing::debug!(links = adopted.len(), attach, "kernel programs loaded");
         // The loader has parsed all types of the kernel.

@@ -15,6 +15,7 @@ mod masqueraded;
 mod netfilter;
 mod object;
 mod pins;
+mod presence;
 mod program_cache;
 #[cfg(any(test, feature = "recycling"))]
 pub mod recycling;

@@ -260,6 +260,12 @@ impl Lowering<'_> {
             if service.backends.iter().any(|id| self.weight(*id) > 0) {
                 vip.value.flags |= endpoint::HAS_BACKENDS;
             }
+            // The frontend for all ports is the first one of its address.
+            if frontend.port.is_none() {
+                vip.value.flags |= endpoint::ALL_PORTS;
+            } else {
+                vip.value.flags &= !endpoint::ALL_PORTS;
+            }
         }
         for (net, network) in &self.desired.networks {
             for (_, gateway) in &network.subnets {

@@ -148,6 +148,33 @@ fn connections_outlast_a_silent_task_and_end_with_its_endpoint() {
 }
 
 #[test]
+fn flows_of_programs_that_leave_no_note_are_found_after_a_restart() {
+    use abi::presence::{ABSENT, PRESENT, slot};
+    in_recycled_node("192.0.2.1/24", |directory| async move {
+        let (server, client) = (Namespace::new(), Namespace::new());
+        let mut wanted = desired(&[&server, &client]);
+        wanted.networks.for_each_mut(|net| net.socket_lb = false);
+        wanted.backends.get_mut(&2).unwrap().weight = 0;
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        dataplane.apply(&wanted).await.unwrap();
+        let [tcp, udp] = [6, 17].map(|protocol| slot(super::NET, protocol));
+        let state = |dataplane: &Dataplane, slot| dataplane.maps.presence.get(&slot).unwrap();
+        assert_eq!(state(&dataplane, tcp), Some(ABSENT));
+        let (mut near, mut far) = connect(&client, "10.0.1.100:80", &listen(&server));
+        assert_eq!(state(&dataplane, tcp), Some(PRESENT));
+
+        // As after a return to 0.10.0, whose programs have opened the flow.
+        dataplane.maps.presence.put(&tcp, &ABSENT).unwrap();
+        dataplane.maps.presence.put(&udp, &PRESENT).unwrap();
+        dataplane.close();
+        let dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        far.write_all(b"x").unwrap();
+        near.read_exact(&mut [0]).unwrap();
+        assert_eq!(state(&dataplane, udp), Some(ABSENT));
+    });
+}
+
+#[test]
 fn connections_and_their_counts_outlive_the_growth_of_the_maps() {
     crate::kernel::testing::in_node("192.0.2.1/24", |directory| async move {
         let (server, client) = (Namespace::new(), Namespace::new());

@@ -1,4 +1,4 @@
-//! Reads and writes ranges of the array of backend tables through memory. A batch call takes 100 ns for each entry.
+//! Reads and writes ranges of an array, such as that of backend tables, through memory. A batch call takes 100 ns for each entry.
 #![expect(unsafe_code, reason = "mmap(2)")]
 
 use std::ops::Range;
@@ -66,6 +66,14 @@ impl<'a> Ranges<'a> {
             slot.store(*value, Ordering::Relaxed);
         }
         Ok(())
+    }
+
+    /// Replaces an entry atomically, if it has the value `old`. Does nothing unless the array is mapped.
+    pub(super) fn exchange(&self, index: u32, old: u32, new: u32) {
+        if let Some([[slot, _]]) = self.slots(index, 1) {
+            // A program has written another value, which has to stay.
+            let _ = slot.compare_exchange(old, new, Ordering::SeqCst, Ordering::SeqCst);
+        }
     }
 
     fn slots(&self, offset: u32, length: usize) -> Option<&[Slot]> {

@@ -10,7 +10,7 @@ use super::sys;
 use super::table::{CpuTable, Plain, Table, TableError};
 
 /// The pinned maps, by their names in the object.
-pub(super) const PINNED: [&str; 51] = [
+pub(super) const PINNED: [&str; 52] = [
     "ADDRESSES",
     "AFFINITIES",
     "ALLOWED",
@@ -42,6 +42,7 @@ pub(super) const PINNED: [&str; 51] = [
     "PATHS",
     "PICKS",
     "PREFIXES",
+    "PRESENCE",
     "PROBE",
     "PUBLISHED",
     "RATES",
@@ -93,6 +94,7 @@ pub(crate) struct Maps {
     pub(crate) localities: Table<abi::AffinityKey, abi::Locality>,
     pub(crate) flows: Table<abi::FlowKey, abi::Flow>,
     pub(crate) embryos: Table<abi::FlowKey, abi::Flow>,
+    pub(crate) presence: Table<u32, u32>,
     pub(super) shares: Table<u32, i32>,
     pub(crate) drops: CpuTable<DropCounter>,
     /// Counters of the drop reasons that do not fit into `drops`.
@@ -160,6 +162,7 @@ impl Maps {
             localities: table(pins, "LOCALITIES")?,
             flows: table(pins, "FLOWS")?,
             embryos: table(pins, "EMBRYOS")?,
+            presence: table(pins, "PRESENCE")?,
             shares: table(pins, "SHARES")?,
             drops: CpuTable::new("DROPS", open(pins, "DROPS")?)?,
             later_drops: CpuTable::new("LATER_DROPS", open(pins, "LATER_DROPS")?)?,

@@ -145,7 +145,8 @@ impl<K: Plain, V: Plain> Table<K, V> {
         Ok(count)
     }
 
-    fn scan(&self, mut take: impl FnMut(Chunk<K, V>)) -> Result<(), TableError> {
+    /// Reads every element, some at a time.
+    pub(super) fn scan(&self, mut take: impl FnMut(Chunk<K, V>)) -> Result<(), TableError> {
         let mut cursor = None;
         let mut chunk = CHUNK.min(self.capacity.max(1) as usize);
         loop {
