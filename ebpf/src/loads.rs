@@ -80,6 +80,8 @@ fn apply(correction: &Correction) {
         (&raw mut load.opened, more.opened),
         (&raw mut load.closed, more.closed),
         (&raw mut load.failed, more.failed),
+        (&raw mut load.sockets_opened, more.sockets_opened),
+        (&raw mut load.sockets_closed, more.sockets_closed),
         (
             (&raw mut load.remote.flows).cast(),
             more.remote.flows.cast_unsigned(),

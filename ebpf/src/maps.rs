@@ -7,6 +7,7 @@
 //! On Linux 6.1 a program may use 64 maps, so a new per-CPU value belongs in [`slots`].
 
 mod slots;
+mod swapped;
 
 use core::{ffi::c_void, ptr::NonNull};
 
@@ -17,19 +18,22 @@ use abi::{
     SocketTranslation, SocketTranslations, Vtep,
 };
 use aya_ebpf::{
-    bindings::BPF_F_NO_PREALLOC,
+    bindings::{BPF_F_INNER_MAP, BPF_F_MMAPABLE, BPF_F_NO_PREALLOC},
     btf_maps::{Array, HashMap, LruHashMap, PerCpuArray, RingBuf, SkStorage},
     helpers::generated::bpf_map_lookup_elem,
     macros::btf_map,
 };
 
 pub(crate) use self::slots::*;
+pub(crate) use self::swapped::{Swapped, swapped};
 use crate::{
     recent::{self, RecentEndpoint, RecentIface, RecentPort},
     route::CachedRoute,
 };
 
 pub(crate) const GROWS: usize = BPF_F_NO_PREALLOC as usize;
+/// Without the first flag, all arrays in an outer map need the same length.
+const RESIZABLE: usize = (BPF_F_INNER_MAP | BPF_F_MMAPABLE) as usize;
 
 #[btf_map]
 pub(crate) static SETTINGS: Array<Settings, 1> = Array::new();
@@ -49,8 +53,18 @@ pub(crate) static ENCRYPTED: HashMap<NetId, EncryptedNetwork, 8192, GROWS> = Has
 #[btf_map]
 pub(crate) static TUNNELS: HashMap<u32, Address, 4096, GROWS> = HashMap::new();
 
-#[btf_map]
-pub(crate) static ENDPOINTS: HashMap<EndpointKey, Endpoint, 262_144, GROWS> = HashMap::new();
+swapped! {
+    pub(crate) ENDPOINTS / ENDPOINTS_OUTER: HashMap<EndpointKey, Endpoint; 262_144, GROWS>;
+    pub(crate) SERVICES / SERVICES_OUTER: HashMap<ServiceKey, Service; 262_144, GROWS>;
+    pub(crate) PUBLISHED / PUBLISHED_OUTER: HashMap<PublishedKey, Service; 262_144, GROWS>;
+    pub(crate) CURSORS / CURSORS_OUTER: HashMap<u32, u32; 524_288, GROWS>;
+    pub(crate) PICKS / PICKS_OUTER: Array<u32; 1_048_576, RESIZABLE>;
+    pub(crate) BACKENDS / BACKENDS_OUTER: HashMap<u32, Backend; 1_048_576, GROWS>;
+    pub(crate) LOADS / LOADS_OUTER: HashMap<u32, Load; 1_048_576, GROWS>;
+    /// Session affinity. An LRU map: if there are more clients than entries, the oldest lose their
+    /// affinity.
+    pub(crate) AFFINITIES / AFFINITIES_OUTER: LruHashMap<AffinityKey, Affinity; 65_536, 0>;
+}
 
 /// Time of the last change of `IFACES`, `ENDPOINTS` or `PUBLISHED`, in nanoseconds of the monotonic
 /// clock: see `recent`.
@@ -75,25 +89,6 @@ pub(crate) static SENDERS: Array<u32, 256> = Array::new();
 pub(crate) static ADDRESSES: HashMap<Address, u32, 4096, GROWS> = HashMap::new();
 
 #[btf_map]
-pub(crate) static SERVICES: HashMap<ServiceKey, Service, 262_144, GROWS> = HashMap::new();
-
-#[btf_map]
-pub(crate) static PUBLISHED: HashMap<PublishedKey, Service, 262_144, GROWS> = HashMap::new();
-
-#[btf_map]
-pub(crate) static CURSORS: HashMap<u32, u32, 524_288, GROWS> = HashMap::new();
-
-#[btf_map]
-pub(crate) static PICKS: Array<u32, 1_048_576, { aya_ebpf::bindings::BPF_F_MMAPABLE as usize }> =
-    Array::new();
-
-#[btf_map]
-pub(crate) static BACKENDS: HashMap<u32, Backend, 1_048_576, GROWS> = HashMap::new();
-
-#[btf_map]
-pub(crate) static LOADS: HashMap<u32, Load, 1_048_576, GROWS> = HashMap::new();
-
-#[btf_map]
 pub(crate) static FLOWS: HashMap<FlowKey, Flow, 65_536, GROWS> = HashMap::new();
 
 #[btf_map]
@@ -101,11 +96,6 @@ pub(crate) static EMBRYOS: LruHashMap<FlowKey, Flow, 16_384> = LruHashMap::new()
 
 #[btf_map]
 pub(crate) static FRAGMENTS: LruHashMap<FragmentKey, FragmentPorts, 4096> = LruHashMap::new();
-
-/// Session affinity. An LRU map: if there are more clients than entries, the oldest lose their
-/// affinity.
-#[btf_map]
-pub(crate) static AFFINITIES: LruHashMap<AffinityKey, Affinity, 65_536> = LruHashMap::new();
 
 /// Backends per destination address, for `lblc` and `lblcr`.
 #[btf_map]

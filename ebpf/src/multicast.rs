@@ -7,7 +7,10 @@ use abi::{
     Bytes as _, DropReason, Family, Header, Iface, Member, MemberKey, NetId, ROUTER_MAC, Rate,
     RateKey, Verdict, iface,
 };
-use aya_ebpf::{btf_maps::HashMap, macros::btf_map};
+use aya_ebpf::{
+    btf_maps::{HashMap, LruHashMap},
+    macros::btf_map,
+};
 
 use crate::{
     balance,
@@ -15,13 +18,18 @@ use crate::{
     drops, encapsulation,
     global::global,
     link,
-    maps::{GROWS, IFACES},
+    maps::{GROWS, IFACES, swapped},
     recent,
     skb::Skb,
 };
 
+/// The rates of the senders, by address and network.
 #[btf_map]
-static MEMBERS: HashMap<MemberKey, Member, 65_536, GROWS> = HashMap::new();
+static GROUP_RATES: LruHashMap<RateKey, u64, 4096> = LruHashMap::new();
+
+swapped! {
+    MEMBERS / MEMBERS_OUTER: HashMap<MemberKey, Member; 65_536, GROWS>;
+}
 
 /// The group bit of an Ethernet address.
 const GROUP: u8 = 1;
@@ -70,7 +78,6 @@ fn send_here(skb: Skb, header: &Header, iface: &Iface) -> Result<Verdict, DropRe
     if header.source.is_unspecified() || header.source != iface.v4 && header.source != iface.v6 {
         return Err(DropReason::SpoofedSource);
     }
-    // No published port has the number 0.
     let [low, high, ..] = iface.net.0.to_le_bytes();
     let key = RateKey {
         client: header.source,
@@ -81,7 +88,7 @@ fn send_here(skb: Skb, header: &Header, iface: &Iface) -> Result<Verdict, DropRe
         count: head.rate,
         is_per_minute: false,
     };
-    if !balance::spend(&key, rate) {
+    if !balance::spend(&GROUP_RATES, &key, rate) {
         return Err(DropReason::MulticastRate);
     }
     link::clear_tag(skb);

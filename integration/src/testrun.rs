@@ -10,7 +10,8 @@ mod tables;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
+use aya::maps::{ArrayOfMaps, Map, MapData};
 use aya::programs::{SchedClassifier, TestRun, TestRunOptions};
 use aya::{Ebpf, EbpfLoader};
 
@@ -148,6 +149,7 @@ impl Kernel {
             classifier.load().with_context(|| format!("load {name}"))?;
         }
         let changes_family = encapsulation::changes_family(&mut ebpf)?;
+        fill_outer_maps(&mut ebpf)?;
         let tables = Tables::take(&mut ebpf)?;
         Ok(Self {
             programs: ebpf,
@@ -184,6 +186,23 @@ impl Kernel {
             .with_context(|| format!("time {name} on {packet:?}"))?;
         Ok(result.duration)
     }
+}
+
+/// Puts each map `NAME` into `NAME_OUTER`, through which the programs reach it.
+fn fill_outer_maps(ebpf: &mut Ebpf) -> Result<()> {
+    let names = ebpf
+        .maps()
+        .filter_map(|(name, _)| name.strip_suffix("_OUTER"));
+    for name in Vec::from_iter(names.map(str::to_owned)) {
+        let outer = ebpf.take_map(&format!("{name}_OUTER"));
+        let Some(Map::HashMap(inner) | Map::LruHashMap(inner) | Map::Array(inner)) =
+            ebpf.map(&name)
+        else {
+            bail!("no inner map {name}");
+        };
+        ArrayOfMaps::<_, MapData>::try_from(outer.context(name)?)?.set(0, inner, 0)?;
+    }
+    Ok(())
 }
 
 /// Runs a loaded program on one packet.

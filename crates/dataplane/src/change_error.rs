@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::kernel::bpf::{AttachError, CgroupError, ContentsError, PinError};
+use crate::kernel::bpf::{AttachError, CgroupError, ContentsError, LoadError, PinError};
 use crate::kernel::netlink::NetlinkError;
 use crate::kernel::netns::NetnsError;
 use crate::kernel::nft::NftError;
@@ -28,6 +28,8 @@ pub(crate) enum ChangeError {
     Pin(#[from] PinError),
     #[error(transparent)]
     Attach(#[from] AttachError),
+    #[error(transparent)]
+    Load(#[from] LoadError),
     #[error(transparent)]
     Cgroup(#[from] CgroupError),
     #[error(transparent)]

@@ -75,9 +75,6 @@ impl Reader {
     /// # Errors
     /// When a map cannot be read.
     pub fn denials(&self) -> Result<DenialReading, ReadError> {
-        let entries = self.maps.denials.entries().map_err(failure)?;
-        // Other CPUs may have reserved half of an LRU map.
-        let is_full = entries.len() >= self.maps.denials.capacity() as usize / 2;
         let (mut reading, time) = (
             DenialReading {
                 has_loss: true,
@@ -85,6 +82,12 @@ impl Reader {
             },
             wall_clock(),
         );
+        let Some(map) = self.maps.denials.get() else {
+            return Ok(reading);
+        };
+        let entries = map.entries().map_err(failure)?;
+        // Other CPUs may have reserved half of an LRU map.
+        let is_full = entries.len() >= map.capacity() as usize / 2;
         for (key, counter) in entries {
             if key == DenialKey::default() {
                 reading.has_loss = is_full;
@@ -119,7 +122,9 @@ impl Reader {
     /// # Errors
     /// When the map cannot be written.
     pub fn clear_denials(&self, reading: &DenialReading) -> Result<(), ReadError> {
-        let map = &self.maps.denials;
+        let Some(map) = self.maps.denials.get() else {
+            return Ok(());
+        };
         map.remove_all(&reading.keys).map_err(failure)?;
         Ok(map
             .put(&DenialKey::default(), &DenialCount::default())

@@ -171,8 +171,8 @@ pub struct Dataplane {
     masqueraded: usize,
     /// Whether a growth of the maps has begun and not ended.
     is_growing: bool,
-    /// Whether a backend table has ever found no room. Only the planner knows: that depends on the gaps in the array.
-    lacks_picks: bool,
+    /// The capacity that the array of backend tables is to have. Only the planner knows: that depends on the gaps in the array.
+    picks_capacity: u32,
     /// The earliest time of the next growth.
     growth_due: Instant,
     /// Whether there has been a change since [`Self::maintain`].

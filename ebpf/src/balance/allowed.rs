@@ -7,7 +7,7 @@ use aya_ebpf::{
     macros::btf_map,
 };
 
-use crate::{drops::now_ns, global::global};
+use crate::{drops::now_ns, global::global, maps::swapped};
 
 /// The part of an [`AllowedKey`] after the prefix length.
 #[repr(C)]
@@ -23,8 +23,9 @@ const _: () = assert!(size_of::<Key<Client>>() == size_of::<AllowedKey>());
 #[btf_map]
 pub(crate) static ALLOWED: LpmTrie<Client, u32, 262_144> = LpmTrie::new();
 
-#[btf_map]
-static RATES: LruHashMap<RateKey, u64, 16_384> = LruHashMap::new();
+swapped! {
+    RATES / RATES_OUTER: LruHashMap<RateKey, u64; 16_384, 0>;
+}
 
 const LISTS: u32 = service_flag::FILTERED | service_flag::NODE_FILTERED | service_flag::BLOCKS;
 
@@ -70,15 +71,23 @@ fn count(flags: u32, header: &Header) -> Result<(), DropReason> {
     if !header.source.is_v4() {
         (key.client.words[2], key.client.words[3]) = (0, 0);
     }
-    spend(&key, Rate::from_flags(flags))
-        .then_some(())
-        .ok_or(DropReason::RateLimited)
+    spend(
+        RATES.inner().ok_or(DropReason::NotReady)?,
+        &key,
+        Rate::from_flags(flags),
+    )
+    .then_some(())
+    .ok_or(DropReason::RateLimited)
 }
 
 /// Counts one event of a client; false if it is over the rate.
 #[inline(always)]
-pub(crate) fn spend(key: &RateKey, rate: Rate) -> bool {
-    let known = RATES.get_ptr_mut(key);
+pub(crate) fn spend<const N: usize>(
+    rates: &LruHashMap<RateKey, u64, N>,
+    key: &RateKey,
+    rate: Rate,
+) -> bool {
+    let known = rates.get_ptr_mut(key);
     // SAFETY: the pointer came from the map during this run; one aligned word.
     let rested = known.map_or(0, |it| unsafe { *it });
     let Some(next) = rate.admit(rested, now_ns()) else {
@@ -88,7 +97,7 @@ pub(crate) fn spend(key: &RateKey, rate: Rate) -> bool {
         // SAFETY: as above.
         Some(rested) => unsafe { *rested = next },
         // An LRU map makes room.
-        None => drop(RATES.insert(key, next, BPF_ANY.into())),
+        None => drop(rates.insert(key, next, BPF_ANY.into())),
     }
     true
 }

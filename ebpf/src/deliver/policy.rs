@@ -21,12 +21,15 @@ use crate::{
     atomic,
     drops::now_ns,
     global::global,
-    maps::{ADDRESSES, GROWS, POLICY_KEYS, ROLES, slot},
+    maps::{ADDRESSES, GROWS, POLICY_KEYS, ROLES, slot, swapped},
     skb::Skb,
 };
 
-#[btf_map]
-static IDENTITIES: HashMap<EndpointKey, Identity, 262_144, GROWS> = HashMap::new();
+swapped! {
+    IDENTITIES / IDENTITIES_OUTER: HashMap<EndpointKey, Identity; 262_144, GROWS>;
+    REPLIES / REPLIES_OUTER: LruHashMap<ReplyKey, u64; 16_384, 0>;
+    DENIALS / DENIALS_OUTER: LruHashMap<DenialKey, DenialCount; 8192, 0>;
+}
 
 /// Keys are [`RuleKey`]s.
 #[btf_map]
@@ -35,12 +38,6 @@ static RULES: LpmTrie<[u32; 6], u32, 262_144> = LpmTrie::new();
 /// Keys are [`PrefixKey`]s.
 #[btf_map]
 static PREFIXES: LpmTrie<[u32; 7], Identity, 262_144> = LpmTrie::new();
-
-#[btf_map]
-static REPLIES: LruHashMap<ReplyKey, u64, 16_384> = LruHashMap::new();
-
-#[btf_map]
-static DENIALS: LruHashMap<DenialKey, DenialCount, 8192> = LruHashMap::new();
 
 /// Keys of the lookups for one packet: the stack has no room for them.
 #[repr(C)]

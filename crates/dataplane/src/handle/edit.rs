@@ -103,6 +103,7 @@ impl Dataplane {
         if !truncated(&wanted.tables, &changes, observed.table_capacity).is_empty() {
             return None;
         }
+        self.programs.provide(&self.maps, &wanted.tables).ok()?;
         changes.retain(|it| !matches!(it, Change::WriteFile { path, .. } | Change::RemoveFile { path } if resolver::is_foreign(path, &self.names)));
         // The watchers hear of the changes before they can see them.
         self.audit_log

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::{Dataplane, Prepared, problem};
 use crate::applied::Applied;
 use crate::desired::Desired;
-use crate::kernel::bpf::{self, Census, LoadOptions};
+use crate::kernel::bpf::{self, Census, LoadError, LoadOptions, Maps, Programs, Samples};
 use crate::plan::{Change, plan, truncated};
 use crate::problem::Problem;
 use crate::reader::locked;
@@ -14,6 +14,8 @@ use crate::rejection::Rejections;
 
 /// Time until a growth that has failed is tried again.
 const RETRY: Duration = Duration::from_secs(60);
+/// Growth of the array of backend tables in one step. Each step takes another plan.
+const PICKS_FACTOR: u32 = 8;
 
 impl Dataplane {
     /// Plans a full pass, with maps as large as it needs. Also returns the services whose tables still find no room.
@@ -31,10 +33,13 @@ impl Dataplane {
                 &changes,
                 prepared.observed.table_capacity,
             );
-            if truncated.is_empty() || self.lacks_picks {
+            let larger = (prepared.observed.table_capacity * PICKS_FACTOR).min(bpf::MOST_PICKS);
+            if truncated.is_empty() || larger <= self.picks_capacity {
+                let provided = self.programs.provide(&self.maps, &prepared.wanted.tables);
+                provided.map_err(|error| vec![problem(error)])?;
                 return Ok((prepared, changes, truncated));
             }
-            self.lacks_picks = true;
+            self.picks_capacity = larger;
         }
     }
 
@@ -56,8 +61,7 @@ impl Dataplane {
             identities: desired.identities.len(),
             // Ports come before their backends, which would take a second growth.
             backends: desired.backends.len().max(desired.published.len()),
-            // A quarter starts no growth, but takes part in that of another map.
-            picks: bpf::MOST_PICKS as usize / if self.lacks_picks { 1 } else { 4 },
+            picks: self.picks_capacity,
         })
     }
 
@@ -69,21 +73,14 @@ impl Dataplane {
         }
         let is_half_done = std::mem::replace(&mut self.is_growing, true);
         let pins = self.programs.pins().clone();
-        if capacities.iter().any(|(name, _)| *name == bpf::FLOWS) {
+        let grows = |map| capacities.iter().any(|(name, _)| *name == map);
+        if grows(bpf::FLOWS) {
             self.maps.close_flows().map_err(problem)?;
         }
-        let options = LoadOptions {
-            flow_capacity: None,
-            replace_layout: false,
-            masquerades: false,
-            attach: Some(self.programs.attach_method()),
-        };
-        let (programs, maps, samples) = match self
-            .maps
-            .pin_copies(&pins, &capacities)
-            .and_then(|()| bpf::load(pins, options))
-        {
-            Ok(loaded) => loaded,
+        let reloads = is_half_done || !capacities.iter().all(|(name, _)| bpf::is_swapped(name));
+        let copied = self.maps.pin_copies(&pins, &capacities);
+        let (maps, loaded) = match copied.and_then(|()| self.open_copies(reloads)) {
+            Ok(opened) => opened,
             Err(error) if is_half_done => return Err(problem(error)),
             // No program has seen the copies, so the present maps go on.
             Err(error) => {
@@ -93,19 +90,57 @@ impl Dataplane {
                 return self.make_room().map_err(problem);
             }
         };
-        let copied = maps.loads().map_err(problem)?;
-        let flows = maps.flows.entries().map_err(problem)?;
-        programs.adopt().map_err(problem)?;
-        if maps.loads.capacity() != self.maps.loads.capacity() {
+        self.switch_to(maps, loaded)?;
+        self.is_growing = false;
+        tracing::info!(?capacities, reloads, "eBPF maps have grown");
+        if reloads {
+            self.make_room().map_err(problem)?;
+        }
+        Ok(())
+    }
+
+    /// Opens the pinned maps, and with `reloads` loads programs for them.
+    fn open_copies(&self, reloads: bool) -> Result<(Maps, Option<Loaded>), LoadError> {
+        let pins = self.programs.pins();
+        if !reloads {
+            return Ok((self.maps.reopen(pins)?, None));
+        }
+        let options = LoadOptions {
+            flow_capacity: None,
+            replace_layout: false,
+            masquerades: false,
+            attach: Some(self.programs.attach_method()),
+        };
+        let (programs, maps, samples) = bpf::load(pins.clone(), options)?;
+        Ok((maps, Some((programs, samples))))
+    }
+
+    /// Puts the copies in use, and adds what the programs have written to the old maps meanwhile.
+    fn switch_to(&mut self, maps: Maps, loaded: Option<Loaded>) -> Result<(), Problem> {
+        let loads = (maps.loads.capacity() != self.maps.loads.capacity()).then(|| maps.loads());
+        let loads = loads.transpose().map_err(problem)?;
+        let flows =
+            (maps.flows.capacity() != self.maps.flows.capacity()).then(|| maps.flows.entries());
+        let flows = flows.transpose().map_err(problem)?;
+        match &loaded {
+            Some((programs, _)) => drop(programs.adopt().map_err(problem)?),
+            None => self.programs.swap_maps().map_err(problem)?,
+        }
+        if let Some(copied) = loads {
             maps.catch_up_loads(&copied, &self.maps).map_err(problem)?;
         }
-        if maps.flows.capacity() != self.maps.flows.capacity() {
-            let keys = flows.into_iter().map(|it| it.0).collect();
+        if let Some(copied) = flows {
+            let keys = copied.into_iter().map(|(key, _)| key).collect();
             maps.catch_up_flows(keys, &self.maps).map_err(problem)?;
         }
-        (self.programs, self.maps, self.is_growing) = (programs, Arc::new(maps), false);
-        *locked(&self.consumed.samples) = samples;
-        tracing::info!(?capacities, "eBPF maps have grown");
-        self.make_room().map_err(problem)
+        if let Some((programs, samples)) = loaded {
+            self.programs = programs;
+            *locked(&self.consumed.samples) = samples;
+        }
+        self.maps = Arc::new(maps);
+        Ok(())
     }
 }
+
+/// Programs that are not attached yet, with their ring buffers.
+type Loaded = (Programs, Samples);

@@ -9,7 +9,9 @@ use tokio::sync::watch;
 
 use super::{Dataplane, OpenError, Settings, problem, refused};
 use crate::host_firewall::Watcher;
-use crate::kernel::bpf::{self, LoadDrift, LoadError, LoadOptions, Pins, Sinks, TableError};
+use crate::kernel::bpf::{
+    self, LoadDrift, LoadError, LoadOptions, Maps, Pins, Programs, Sinks, TableError,
+};
 use crate::kernel::netlink::Netlink;
 use crate::kernel::requirements;
 use crate::lock::{self, Lock};
@@ -68,11 +70,9 @@ impl Dataplane {
         let firewall = Watcher::start(maps.firewall.clone())
             .await
             .map_err(refused)?;
-        maps.forget_presence().map_err(refused)?;
-        let adopted = programs.adopt().map_err(refused)?;
-        maps.settle_presence().map_err(refused)?;
+        let adopted = adopt(&programs, &maps).map_err(refused)?;
         let attach = programs.attach_method().as_str();
-        tracing::debug!(links = adopted.len(), attach, "kernel programs loaded");
+        tracing::debug!(links = adopted, attach, "kernel programs loaded");
         // The loader has parsed all types of the kernel.
         crate::kernel::heap::trim_heap();
         let record = Record::open(&settings.state_dir)
@@ -111,7 +111,7 @@ impl Dataplane {
             expiry: tokio::task::JoinSet::new(),
             masqueraded: 0,
             is_growing: false,
-            lacks_picks: false,
+            picks_capacity: 0,
             growth_due: Instant::now(),
             is_edited: false,
             untrimmed: 0,
@@ -137,6 +137,17 @@ impl Dataplane {
         dataplane.status.firewall_kind = dataplane.firewall.kind.borrow().clone();
         Ok(dataplane)
     }
+}
+
+/// Replaces the programs of an earlier process; returns the number of their links.
+fn adopt(programs: &Programs, maps: &Maps) -> Result<usize, LoadError> {
+    maps.forget_presence()?;
+    let links = programs.adopt()?.len();
+    if links > 0 {
+        programs.await_running()?;
+    }
+    maps.settle_presence()?;
+    Ok(links)
 }
 
 fn load_problem(error: &LoadError) -> Problem {

@@ -5,6 +5,7 @@ mod audit;
 mod classic;
 mod connections;
 mod files;
+mod growth;
 mod leftovers;
 mod loads;
 mod policy;

@@ -22,6 +22,7 @@ pub mod recycling;
 mod room;
 mod sinks;
 mod stale_flows;
+mod swapped;
 mod sys;
 mod table;
 
@@ -39,4 +40,5 @@ pub(crate) use netfilter::NetfilterPrograms;
 pub(crate) use object::{LoadError, LoadOptions, Programs, Samples, load};
 pub(crate) use pins::{PinError, Pins};
 pub(crate) use sinks::Sinks;
+pub(crate) use swapped::is_swapped;
 pub(crate) use table::{TableError, read as read_plain};

@@ -26,12 +26,16 @@ fn client() -> Namespace {
     client
 }
 
-fn listen(task: &Namespace) -> TcpListener {
+pub(super) fn listen(task: &Namespace) -> TcpListener {
     task.enter(|| TcpListener::bind("0.0.0.0:8080").unwrap())
 }
 
 /// Both ends of a new connection.
-fn connect(from: &Namespace, to: &str, listener: &TcpListener) -> (TcpStream, TcpStream) {
+pub(super) fn connect(
+    from: &Namespace,
+    to: &str,
+    listener: &TcpListener,
+) -> (TcpStream, TcpStream) {
     let near = from.enter(|| TcpStream::connect_timeout(&to.parse().unwrap(), TIMEOUT).unwrap());
     let (far, _) = listener.accept().unwrap();
     for end in [&near, &far] {
@@ -74,7 +78,7 @@ fn connections_survive_until_a_moved_address_is_known() {
 }
 
 #[test]
-fn listeners_on_routed_local_addresses_keep_their_packets() {
+pub(super) fn listeners_on_routed_local_addresses_keep_their_packets() {
     in_recycled_node("192.0.2.1/24", |directory| async move {
         let (task, client) = (Namespace::new(), client());
         run("ip route add local 198.51.100.0/24 dev lo");

@@ -56,7 +56,7 @@ fn signals_do_not_prevent_loading() {
 }
 
 /// The pinned programs with their inodes; recreated pins have new ones.
-fn programs(directory: &Path) -> BTreeMap<PathBuf, u64> {
+pub(super) fn programs(directory: &Path) -> BTreeMap<PathBuf, u64> {
     let pins = find(directory).into_iter();
     let pins = pins.filter(|path| path.iter().any(|part| part == "programs"));
     pins.map(|path| (path.clone(), path.metadata().unwrap().ino()))

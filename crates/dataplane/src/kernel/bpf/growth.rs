@@ -1,23 +1,26 @@
 //! Maps that grow with the cluster.
 //!
 //! The kernel allocates a bucket or a slot for each possible entry at once: 73 MB for these maps at their limits. It cannot resize a
-//! map, so one grows by a larger copy, for which the programs are loaded again.
+//! map, so one grows by a larger copy. Most copies are [swapped in](super::swapped). The others need the programs loaded again:
+//! each packet reads those maps, and they grow once.
 
 use std::collections::HashSet;
 use std::fs;
+use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 
 use abi::FlowKey;
 
 use super::mapping::Ranges;
-use super::maps::{Maps, PINNED};
-use super::object::{LoadError, OBJECT, Programs};
+use super::maps::{Maps, open};
+use super::object::{LoadError, Programs};
 use super::pins::{self, PinError, Pins};
-use super::sys;
+use super::swapped;
+use super::sys::{self, MapInfo};
 use super::table::{Plain, Table, TableError};
 
 /// The maps, with their first and their largest capacities.
-pub(super) const GROWING: [(&str, u32, u32); 10] = [
+pub(super) const GROWING: [(&str, u32, u32); 11] = [
     ("ENDPOINTS", 1 << 15, 1 << 18),
     ("SERVICES", 1 << 15, 1 << 18),
     ("PUBLISHED", 1 << 15, 1 << 18),
@@ -25,12 +28,15 @@ pub(super) const GROWING: [(&str, u32, u32); 10] = [
     ("CURSORS", 1 << 15, 1 << 19),
     ("BACKENDS", 1 << 15, 1 << 20),
     ("LOADS", 1 << 15, 1 << 20),
-    ("PICKS", MOST_PICKS / 2, MOST_PICKS),
+    ("MEMBERS", 1 << 15, 1 << 18),
     // In one step and before its first entry: a copy would miss new connections.
     ("MASQUERADED", 1, MOST_MASQUERADED),
+    // When the planner finds no room for a table.
+    (PICKS, 1 << 17, MOST_PICKS),
     // To the capacity in the settings, in one step.
     (FLOWS, DEFAULT_FLOWS, u32::MAX),
 ];
+const PICKS: &str = "PICKS";
 pub(crate) const FLOWS: &str = "FLOWS";
 /// Entries of that map without a setting. Only its buckets take memory at once.
 pub(crate) const DEFAULT_FLOWS: u32 = 1 << 18;
@@ -38,6 +44,11 @@ pub(super) const MOST_MASQUERADED: u32 = 1 << 19;
 /// Largest array of backend tables: four times the budget of the hashing algorithms, for present, previous, new and
 /// quarantined tables.
 pub(crate) const MOST_PICKS: u32 = 1 << 21;
+
+/// Flags of maps, from linux/bpf.h.
+const NO_PREALLOC: u32 = 1;
+const MMAPABLE: u32 = 1 << 10;
+const INNER_MAP: u32 = 1 << 12;
 
 /// Upper bounds of the objects in a desired state.
 #[derive(Clone, Copy, Debug)]
@@ -47,9 +58,9 @@ pub(crate) struct Census {
     pub(crate) ports: usize,
     pub(crate) identities: usize,
     pub(crate) backends: usize,
-    pub(crate) picks: usize,
     pub(crate) masquerades: bool,
-    /// The capacity that the flow map is to have.
+    /// The capacities that the array of backend tables and the flow map are to have.
+    pub(crate) picks: u32,
     pub(crate) flows: u32,
 }
 
@@ -75,7 +86,7 @@ impl Maps {
             (2 * (vips + ports), self.cursors.capacity()),
             (backends, self.backends.capacity()),
             (backends, self.loads.capacity()),
-            (picks, self.backend_tables.capacity()),
+            (addresses, self.members.capacity()),
             (
                 usize::from(masquerades) * MOST_MASQUERADED as usize,
                 self.masqueraded.capacity(),
@@ -90,12 +101,28 @@ impl Maps {
                 },
             )
         };
-        let flows = (flows > self.flows.capacity()).then_some((FLOWS, flows));
-        if short_of(2).next().is_none() && flows.is_none() {
-            return Vec::new();
+        let stated = [
+            (PICKS, picks, self.backend_tables.capacity()),
+            (FLOWS, flows, self.flows.capacity()),
+        ];
+        let mut larger =
+            Vec::from_iter((stated.into_iter()).filter_map(|(name, wanted, capacity)| {
+                (wanted > capacity).then_some((name, wanted))
+            }));
+        if !larger.is_empty() || short_of(2).next().is_some() {
+            // Each growth takes a full pass, so it includes the maps that would be next.
+            larger.extend(short_of(4));
         }
-        // Each growth takes the verifier about a second, so it includes the maps that would be next.
-        short_of(4).chain(flows).collect()
+        larger
+    }
+
+    /// Replaces the array of backend tables if 0.10.0 has created it: no outer map takes that one.
+    pub(super) fn with_swappable_picks(self, pins: &Pins) -> Result<Self, LoadError> {
+        if swapped::info(PICKS, self.backend_tables.fd())?.map_flags & INNER_MAP != 0 {
+            return Ok(self);
+        }
+        self.pin_copies(pins, &[(PICKS, self.backend_tables.capacity())])?;
+        Ok(self.reopen(pins)?)
     }
 
     /// Pins larger copies in the places of maps. The attached programs go on with the old ones, and so does this value.
@@ -104,21 +131,12 @@ impl Maps {
         pins: &Pins,
         capacities: &[(&'static str, u32)],
     ) -> Result<(), LoadError> {
-        let mut loader = aya::EbpfLoader::new();
-        for name in PINNED {
-            loader.map_pin_path(name, pins.maps().join(name));
-        }
         for (name, ..) in GROWING {
             pins::remove(&staged(pins, name))?;
         }
         for &(name, capacity) in capacities {
-            loader
-                .map_pin_path(name, staged(pins, name))
-                .map_max_entries(name, capacity);
+            stage_empty(pins, name, capacity)?;
         }
-        loader
-            .load(OBJECT)
-            .map_err(|it| LoadError::Object(Box::new(it)))?;
         fill(pins, &self.endpoints)?;
         fill(pins, &self.services)?;
         fill(pins, &self.published)?;
@@ -129,6 +147,7 @@ impl Maps {
             let [from_ranges, to] = [from, to].map(|it| Ranges::new(it, usize::MAX));
             to.write(0, &from_ranges.read(0..from.capacity())?)
         })?;
+        fill(pins, &self.members)?;
         fill(pins, &self.masqueraded)?;
         fill(pins, &self.flows)?;
         fill(pins, &self.loads)
@@ -155,6 +174,23 @@ impl Programs {
         }
         self.restore_pins().map(drop)
     }
+}
+
+/// Creates a map like the pinned one. It gets the flags of this release.
+fn stage_empty(pins: &Pins, name: &'static str, capacity: u32) -> Result<(), LoadError> {
+    let present = swapped::info(name, &open(pins, name)?)?;
+    let definition = MapInfo {
+        max_entries: capacity,
+        map_flags: match (name, present.map_type) {
+            (PICKS, _) => MMAPABLE | INNER_MAP,
+            (_, sys::HASH) => NO_PREALLOC,
+            _ => present.map_flags,
+        },
+        ..present
+    };
+    let (copy, path) = (swapped::create(name, &definition)?, staged(pins, name));
+    Ok(sys::object_pin(copy.as_fd(), &path)
+        .map_err(|source| PinError::new("pin", &path, source))?)
 }
 
 fn fill<K: Plain, V: Plain>(pins: &Pins, map: &Table<K, V>) -> Result<(), LoadError> {

@@ -1,7 +1,7 @@
 //! The pinned maps.
 
 use std::os::fd::OwnedFd;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use abi::{DropCounter, DropReason};
 
@@ -9,50 +9,37 @@ use super::pins::Pins;
 use super::sys;
 use super::table::{CpuTable, Plain, Table, TableError};
 
-/// The pinned maps, by their names in the object.
-pub(super) const PINNED: [&str; 52] = [
+/// The pinned maps that the programs use directly, by their names in the object. [`super::swapped`] has the others.
+pub(super) const PINNED: [&str; 39] = [
     "ADDRESSES",
-    "AFFINITIES",
     "ALLOWED",
-    "BACKENDS",
     "CHANGED",
     "CONNECTED",
-    "CURSORS",
-    "DENIALS",
     "DROPS",
     "EMBRYOS",
     "ENCRYPTED",
-    "ENDPOINTS",
     "FIREWALL",
     "FLOWS",
     "FRAGMENTS",
-    "IDENTITIES",
     "IFACES",
     "INQUIRIES",
     "LATER_DROPS",
     "LEASES",
-    "LOADS",
     "LOCALITIES",
     "MASQUERADE",
     "MASQUERADED",
-    "MEMBERS",
     "NEIGHBOURS",
     "NETNS",
     "NETWORKS",
     "PATHS",
-    "PICKS",
     "PREFIXES",
     "PRESENCE",
     "PROBE",
-    "PUBLISHED",
-    "RATES",
     "REFUSALS",
-    "REPLIES",
     "ROLES",
     "ROUTE_MTUS",
     "RULES",
     "SAMPLES",
-    "SERVICES",
     "SETTINGS",
     "SHARES",
     "SIGHTINGS",
@@ -105,7 +92,8 @@ pub(crate) struct Maps {
     /// Rules of the network policy; the values are unused.
     pub(crate) rules: Table<abi::RuleKey, u32>,
     pub(crate) prefixes: Table<abi::PrefixKey, abi::Identity>,
-    pub(crate) denials: Table<abi::DenialKey, abi::DenialCount>,
+    /// Empty until a task of this node has a policy.
+    pub(crate) denials: OnceLock<Table<abi::DenialKey, abi::DenialCount>>,
     pub(crate) traffic: Table<abi::TrafficKey, abi::TrafficCount>,
     pub(crate) masquerade: Table<u32, abi::PortRange>,
     pub(crate) masqueraded: Table<abi::NatKey, abi::NatEntry>,
@@ -140,7 +128,7 @@ pub(crate) struct FirewallMaps {
 
 impl Maps {
     pub(super) fn open(pins: &Pins, correct: OwnedFd) -> Result<Self, TableError> {
-        Ok(Self {
+        let maps = Self {
             settings: table(pins, "SETTINGS")?,
             ifaces: table(pins, "IFACES")?,
             connected: open(pins, "CONNECTED")?,
@@ -170,7 +158,7 @@ impl Maps {
             identities: table(pins, "IDENTITIES")?,
             rules: table(pins, "RULES")?,
             prefixes: table(pins, "PREFIXES")?,
-            denials: table(pins, "DENIALS")?,
+            denials: OnceLock::new(),
             traffic: table(pins, "TRAFFIC")?,
             routing: Arc::new(RoutingMaps {
                 neighbours: table(pins, "NEIGHBOURS")?,
@@ -189,7 +177,28 @@ impl Maps {
             }),
             probe: table(pins, "PROBE")?,
             correct,
-        })
+        };
+        maps.open_denials(pins).map(|()| maps)
+    }
+
+    /// Opens the maps that are pinned now.
+    pub(crate) fn reopen(&self, pins: &Pins) -> Result<Self, TableError> {
+        let correct = self.correct.try_clone();
+        let correct = correct.map_err(|source| TableError::Kernel {
+            action: "reopen",
+            name: "LOADS",
+            source,
+        })?;
+        Self::open(pins, correct)
+    }
+
+    /// Opens `denials`, if it has been created.
+    pub(super) fn open_denials(&self, pins: &Pins) -> Result<(), TableError> {
+        if pins.maps().join("DENIALS").exists() {
+            let denials = table(pins, "DENIALS")?;
+            self.denials.get_or_init(|| denials);
+        }
+        Ok(())
     }
 
     /// The per-CPU counters of a drop reason.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::OnceLock;
+use std::thread;
 
 use aya::maps::{MapError, RingBuf};
 use aya::programs::{
@@ -15,27 +17,24 @@ use super::attach::{AttachError, AttachMethod, PinnedLink};
 use super::cgroup::{self, CgroupError};
 use super::encapsulation;
 use super::growth::{GROWING, MOST_MASQUERADED};
-use super::maps::{Maps, PINNED, open};
+use super::maps::{Maps, open};
 use super::pins::{self, PinError, Pins};
 use super::program_cache::ProgramCache;
 use super::sinks::SinkPrograms;
-use super::sys;
+use super::swapped::{self, OPTIONAL, is_optional};
 use super::table::TableError;
-use crate::kernel::requirements;
+use crate::kernel::{heap, requirements};
 use crate::kernel_state::{Program, SocketHook};
 
 /// The object with all programs, built by `cargo xtask build`.
 pub(super) static OBJECT: &[u8] = aya::include_bytes_aligned!(env!("NETD_EBPF_OBJECT"));
 
 /// The LRU maps, with their minimum capacity as in the object.
-const LRU_MAPS: [(&str, u32); 9] = [
-    ("AFFINITIES", 65_536),
+const LRU_MAPS: [(&str, u32); 6] = [
     ("EMBRYOS", 16_384),
     ("FRAGMENTS", 4096),
     ("LOCALITIES", 4096),
-    ("DENIALS", 8192),
-    ("REPLIES", 16_384),
-    ("RATES", 16_384),
+    ("GROUP_RATES", 4096),
     ("INQUIRIES", 4096),
     ("REFUSALS", 1024),
 ];
@@ -91,10 +90,13 @@ pub(crate) struct Programs {
     pins: Pins,
     attach: AttachMethod,
     programs: BTreeMap<Program, OwnedFd>,
+    /// Loaded for the first interface without Ethernet header, which most nodes never have.
+    from_uplink_ip: OnceLock<OwnedFd>,
+    loading: LoadOptions,
     sockets: BTreeMap<SocketHook, OwnedFd>,
     pub(super) sinks: SinkPrograms,
     /// Every pinned map, kept open to recreate deleted pins.
-    maps: Vec<(&'static str, OwnedFd)>,
+    pub(super) maps: Vec<(&'static str, OwnedFd)>,
     native: Result<(), String>,
 }
 
@@ -136,7 +138,7 @@ pub(crate) fn load(
     let maps = match Maps::open(&pins, correct) {
         Err(TableError::Layout { .. }) if loading.replace_layout => {
             // Pinned by a build with other entry sizes: nothing can be kept.
-            for name in PINNED {
+            for name in swapped::all() {
                 pins::remove(&pins.maps().join(name))?;
             }
             (ebpf, verified) = load_object(&pins, loading)?;
@@ -144,14 +146,12 @@ pub(crate) fn load(
         }
         maps => maps?,
     };
+    let maps = maps.with_swappable_picks(&pins)?;
     let samples = Samples {
         drops: ring(&mut ebpf, "SAMPLES")?,
         trace_events: ring(&mut ebpf, "SIGHTINGS")?,
     };
-    let mut programs = BTreeMap::new();
-    for program in Program::ALL {
-        programs.insert(program, load_program(&mut ebpf, &verified, program.name())?);
-    }
+    let programs = load_together(&mut ebpf, &verified)?;
     let attach = select_attach_method(&programs, loading.attach)?;
     let mut sockets = BTreeMap::new();
     for hook in SocketHook::ALL {
@@ -163,17 +163,45 @@ pub(crate) fn load(
         udp: load_as(&mut ebpf, &verified, "udp_sink", SocketFilter::load)?,
     };
     verified.remove_others(&pins)?;
-    let held = PINNED.iter().map(|name| Ok((*name, open(&pins, name)?)));
     let programs = Programs {
-        maps: held.collect::<Result<_, TableError>>()?,
+        maps: swapped::open_all(&pins)?,
         pins,
         attach,
         programs,
+        from_uplink_ip: OnceLock::new(),
+        loading,
         sockets,
         sinks,
         native: encapsulation::check(&mut ebpf),
     };
     Ok((programs, maps, samples))
+}
+
+/// Loads the programs on interfaces that every node needs, each on a thread of its own. They take most of the verifier's time.
+fn load_together(
+    ebpf: &mut Ebpf,
+    verified: &ProgramCache,
+) -> Result<BTreeMap<Program, OwnedFd>, LoadError> {
+    let mut all = BTreeMap::from_iter(ebpf.programs_mut());
+    let mut job = |program: Program| {
+        let (name, found) = (program.name(), all.remove(program.name()));
+        move || {
+            Ok((
+                program,
+                verify(found, verified, name, SchedClassifier::load)?,
+            ))
+        }
+    };
+    thread::scope(|scope| {
+        let others = [Program::FromUplink, Program::FromOverlay, Program::ToTask];
+        let others = others.map(|program| scope.spawn(job(program)));
+        let own = job(Program::FromTask)();
+        others
+            .map(swapped::joined)
+            .into_iter()
+            .chain([own])
+            .collect()
+    })
 }
 
 fn ring(ebpf: &mut Ebpf, name: &'static str) -> Result<Ring, LoadError> {
@@ -201,11 +229,15 @@ fn select_attach_method(
 
 fn load_object(pins: &Pins, options: LoadOptions) -> Result<(Ebpf, ProgramCache), LoadError> {
     let mut loader = EbpfLoader::new();
-    for name in PINNED {
+    for name in swapped::all().filter(|name| !is_optional(name)) {
         loader.map_pin_path(name, pins.maps().join(name));
     }
     for (name, first, _) in GROWING {
         loader.map_max_entries(name, first);
+    }
+    // The loader creates every map of the object. No program gets these.
+    for map in OPTIONAL {
+        loader.map_max_entries(map.name, 1);
     }
     if options.masquerades {
         loader.map_max_entries("MASQUERADED", MOST_MASQUERADED);
@@ -213,33 +245,27 @@ fn load_object(pins: &Pins, options: LoadOptions) -> Result<(Ebpf, ProgramCache)
     if let Some(capacity) = options.flow_capacity {
         loader.map_max_entries("FLOWS", capacity);
     }
-    // If the CPUs cannot be counted, loading fails as well, with a better error.
-    let cpus = aya::util::nr_cpus().map_or(1, |cpus| u32::try_from(cpus).unwrap_or(u32::MAX));
     for (name, least) in LRU_MAPS {
-        loader.map_max_entries(name, lru_capacity(least, cpus));
+        loader.map_max_entries(name, lru_entries(least));
     }
     let ebpf = loader.load(OBJECT);
     let ebpf = ebpf.map_err(|source| LoadError::Object(Box::new(source)))?;
-    let maps = PINNED.iter().map(|name| map_id(pins, name));
+    let maps = swapped::bound().map(|name| Ok(swapped::info(name, &open(pins, name)?)?.id));
     let maps: Vec<u32> = maps.collect::<Result<_, TableError>>()?;
     Ok((ebpf, ProgramCache::new(pins, OBJECT, &maps)?))
+}
+
+/// Capacity of an LRU map on this machine.
+pub(super) fn lru_entries(least: u32) -> u32 {
+    // If the CPUs cannot be counted, loading fails as well, with a better error.
+    let cpus = aya::util::nr_cpus().map_or(1, |cpus| u32::try_from(cpus).unwrap_or(u32::MAX));
+    lru_capacity(least, cpus)
 }
 
 /// Capacity of an LRU map on a machine with this number of possible CPUs.
 const fn lru_capacity(least: u32, cpus: u32) -> u32 {
     let wanted = cpus.saturating_mul(ENTRIES_PER_CPU);
     if wanted > least { wanted } else { least }
-}
-
-fn map_id(pins: &Pins, name: &'static str) -> Result<u32, TableError> {
-    let info = sys::map_info(open(pins, name)?.as_fd());
-    let action = "inspect";
-    info.map(|info| info.id)
-        .map_err(|source| TableError::Kernel {
-            action,
-            name,
-            source,
-        })
 }
 
 /// Extracts the reason from the verifier's log.
@@ -318,7 +344,6 @@ fn load_socket_program(
     }
 }
 
-/// Takes a program from the cache, or has the kernel verify it by the `load` of its type.
 fn load_as<P>(
     ebpf: &mut Ebpf,
     verified: &ProgramCache,
@@ -328,9 +353,22 @@ fn load_as<P>(
 where
     for<'a> &'a mut P: TryFrom<&'a mut aya::programs::Program, Error = ProgramError>,
 {
+    verify(ebpf.program_mut(name), verified, name, load)
+}
+
+/// Takes a program from the cache, or has the kernel verify it by the `load` of its type.
+fn verify<P>(
+    program: Option<&mut aya::programs::Program>,
+    verified: &ProgramCache,
+    name: &'static str,
+    load: fn(&mut P) -> Result<(), ProgramError>,
+) -> Result<OwnedFd, LoadError>
+where
+    for<'a> &'a mut P: TryFrom<&'a mut aya::programs::Program, Error = ProgramError>,
+{
     let error = |error| refused(name, &error);
     verified.program(name, || {
-        let program = ebpf.program_mut(name).ok_or(LoadError::Missing(name))?;
+        let program = program.ok_or(LoadError::Missing(name))?;
         let typed = <&mut P>::try_from(&mut *program).map_err(error)?;
         retry_interrupted(|| load(typed)).map_err(error)?;
         let fd = program.fd().map_err(error)?.as_fd().try_clone_to_owned();
@@ -361,11 +399,12 @@ impl Programs {
         &self.native
     }
 
-    /// Replaces the programs of all attached links.
+    /// Gives the programs their maps, and replaces the programs of all attached links.
     pub(crate) fn adopt(&self) -> Result<Vec<PinnedLink>, LoadError> {
+        self.point_all()?;
         let links = self.pins.pinned_links()?;
         for link in links.iter().filter(|link| link.alive) {
-            self.pins.replace(link, self.fd(link.program))?;
+            self.pins.replace(link, self.fd(link.program)?)?;
         }
         for hook in self.pins.pinned_sockets()? {
             self.pins.replace_socket(hook, self.socket(hook))?;
@@ -393,9 +432,9 @@ impl Programs {
         self.sockets.get(&hook).expect("every program was loaded")
     }
 
-    pub(crate) fn attach(&self, program: Program, ifindex: u32) -> Result<(), AttachError> {
-        self.pins
-            .attach(self.attach, program, self.fd(program), ifindex)
+    pub(crate) fn attach(&self, program: Program, ifindex: u32) -> Result<(), LoadError> {
+        let fd = self.fd(program)?;
+        Ok(self.pins.attach(self.attach, program, fd, ifindex)?)
     }
 
     /// Method for attaching programs to interfaces.
@@ -403,10 +442,15 @@ impl Programs {
         self.attach
     }
 
-    fn fd(&self, program: Program) -> &OwnedFd {
-        self.programs
-            .get(&program)
-            .expect("every program was loaded")
+    fn fd(&self, program: Program) -> Result<&OwnedFd, LoadError> {
+        if let Some(fd) = self.programs.get(&program).or(self.from_uplink_ip.get()) {
+            return Ok(fd);
+        }
+        let (mut ebpf, verified) = load_object(&self.pins, self.loading)?;
+        let fd = load_program(&mut ebpf, &verified, program.name())?;
+        drop(ebpf);
+        heap::trim_heap();
+        Ok(self.from_uplink_ip.get_or_init(|| fd))
     }
 }
 

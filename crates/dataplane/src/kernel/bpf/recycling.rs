@@ -13,11 +13,10 @@ use std::{env, fs, io};
 use aya::maps::{Map, MapData, MapType, RingBuf};
 use aya::programs::ProgramInfo;
 
-use super::maps::PINNED;
 use super::object::OBJECT;
 use super::program_cache::ProgramCache;
 use super::table::slice;
-use super::{filesystem, sys};
+use super::{filesystem, swapped, sys};
 use crate::names::Names;
 
 /// Where netd mounts the BPF file system by default.
@@ -124,9 +123,15 @@ impl Loaded {
 
     fn open(root: &Path) -> io::Result<Self> {
         let (mut pins, mut ids) = (BTreeMap::new(), Vec::new());
-        for path in PINNED.map(|name| Path::new("maps").join(name)) {
+        for name in swapped::all() {
+            let path = Path::new("maps").join(name);
+            if swapped::is_optional(name) && !root.join(&path).exists() {
+                continue;
+            }
             let map = sys::object_get(&root.join(&path))?;
-            ids.push(sys::map_info(map.as_fd())?.id);
+            if !swapped::is_swapped(name) {
+                ids.push(sys::map_info(map.as_fd())?.id);
+            }
             pins.insert(path, map);
         }
         let programs = Path::new("programs").join(ProgramCache::name(OBJECT, &ids));
@@ -223,6 +228,8 @@ fn clear(map: MapData) -> io::Result<()> {
             while ring.next().is_some() {}
             Ok(())
         }
+        // Its inner map has a pin, too.
+        MapType::ArrayOfMaps => Ok(()),
         // Its entries end with their sockets.
         MapType::SkStorage | MapType::SockMap => Ok(()),
         other => Err(io::Error::other(format!("cannot empty a {other:?}"))),

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use attributes::{
     BatchAttributes, ElementAttributes, IdAttributes, InfoAttributes, LinkCreateAttributes,
-    LinkUpdateAttributes, ObjectAttributes, TestRunAttributes,
+    LinkUpdateAttributes, MapAttributes, ObjectAttributes, TestRunAttributes,
 };
 pub(super) use attributes::{LinkInfo, MapInfo};
 
@@ -19,6 +19,7 @@ pub(super) use attributes::{LinkInfo, MapInfo};
 #[repr(u32)]
 #[derive(Clone, Copy, Debug)]
 enum Command {
+    MapCreate = 0,
     LookupElement = 1,
     UpdateElement = 2,
     DeleteElement = 3,
@@ -101,6 +102,28 @@ unsafe fn call<A>(command: Command, attributes: &mut A) -> io::Result<i32> {
 fn own(fd: i32) -> OwnedFd {
     // SAFETY: the kernel has just opened this descriptor, and nothing else owns it.
     unsafe { OwnedFd::from_raw_fd(fd) }
+}
+
+/// Types of maps, from `enum bpf_map_type`.
+pub(super) const HASH: u32 = 1;
+pub(super) const LRU_HASH: u32 = 9;
+
+/// Creates an empty map.
+pub(super) fn map_create(name: &str, definition: &MapInfo) -> io::Result<OwnedFd> {
+    let mut attributes = MapAttributes {
+        map_type: definition.map_type,
+        key_size: definition.key_size,
+        value_size: definition.value_size,
+        max_entries: definition.max_entries,
+        map_flags: definition.map_flags,
+        ..MapAttributes::default()
+    };
+    // The last byte stays zero.
+    for (byte, letter) in attributes.name[..15].iter_mut().zip(name.bytes()) {
+        *byte = letter;
+    }
+    // SAFETY: there is no address among the attributes.
+    unsafe { call(Command::MapCreate, &mut attributes) }.map(own)
 }
 
 /// Reads one element. `key` and `value` must have the sizes of the map.

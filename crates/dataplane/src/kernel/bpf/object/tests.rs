@@ -32,7 +32,7 @@ fn lru_maps_have_room_for_every_cpu() {
         let maps = dataplane.await.unwrap().maps;
         let cpus = u32::try_from(aya::util::nr_cpus().unwrap()).unwrap();
         let wanted = LRU_MAPS.map(|(_, least)| lru_capacity(least, cpus));
-        assert_eq!(maps.embryos.capacity(), wanted[1]);
-        assert_eq!(maps.localities.capacity(), wanted[3]);
+        assert_eq!(maps.embryos.capacity(), wanted[0]);
+        assert_eq!(maps.localities.capacity(), wanted[2]);
     });
 }

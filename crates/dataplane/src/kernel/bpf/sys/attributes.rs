@@ -1,6 +1,20 @@
 //! The parts of `union bpf_attr` and of the info structures of linux/bpf.h that are used here. The
 //! kernel treats missing fields as zero.
 
+/// The part of `union bpf_attr` that the creation of a map reads.
+#[repr(C)]
+#[derive(Default)]
+pub(super) struct MapAttributes {
+    pub(super) map_type: u32,
+    pub(super) key_size: u32,
+    pub(super) value_size: u32,
+    pub(super) max_entries: u32,
+    pub(super) map_flags: u32,
+    pub(super) inner_map_fd: u32,
+    pub(super) numa_node: u32,
+    pub(super) name: [u8; 16],
+}
+
 /// The part of `union bpf_attr` that the element commands read.
 #[repr(C)]
 #[derive(Default)]
