@@ -14,11 +14,12 @@ use aya::{Ebpf, EbpfLoader};
 use integration::{can_make_labs, testrun};
 use serde::Deserialize;
 
-/// If set, the test writes the record instead of comparing with it.
+/// If set, the test writes the record instead of comparing with it. The value `release` also makes the figures of all kernels
+/// those of the last release.
 const RECORD: &str = "NETD_RECORD_INSTRUCTIONS";
 /// The command that updates the record.
 const COMMAND: &str = "NETD_RECORD_INSTRUCTIONS=1 cargo xtask test [--vm] instructions";
-/// Maximum growth in per cent.
+/// Maximum growth in per cent: of each program since the record, and of all that a node loads at its start since the last release.
 const MOST: u32 = 10;
 /// Limits for every kernel, recorded or not: instructions processed by the verifier for the largest
 /// program and for all that a node loads. A slow machine processes about 500,000 a second.
@@ -28,6 +29,10 @@ const TOGETHER: u32 = 360_000;
 const MOST_MAPS: usize = 64;
 /// Loaded by tests only.
 const FOR_TESTS: &str = "from_overlay_test";
+/// Loaded only for an interface without Ethernet header.
+const ON_DEMAND: &str = "from_uplink_ip";
+/// The end of the name of a section with the programs that the last release loads at its start.
+const RELEASE: &str = " release";
 /// Number of lines of the verifier's log to print for a rejected program.
 const LAST_LINES: usize = 12;
 
@@ -50,9 +55,19 @@ fn instructions_of_programs_have_not_grown() -> Result<()> {
     let kernel = kernel();
     let measured = measure()?;
     let mut record = read()?;
-    if std::env::var_os(RECORD).is_some() {
-        record.insert(kernel, measured);
-        return write(&record);
+    if let Some(value) = std::env::var_os(RECORD) {
+        record.insert(kernel.clone(), measured.clone());
+        if value == "release" {
+            note_release(&mut record);
+        }
+        write(&record)?;
+    }
+    if let Some(released) = record.get(&format!("{kernel}{RELEASE}")) {
+        let [then, now] = [released, &at_start(&measured)].map(verified);
+        ensure!(
+            now * 100 <= then * (100 + MOST),
+            "on kernel {kernel}: a start verifies {now} instructions, and {then} in the last release"
+        );
     }
     let mut grown = beyond_limits(&measured);
     if let Some(recorded) = record.get(&kernel) {
@@ -65,6 +80,24 @@ fn instructions_of_programs_have_not_grown() -> Result<()> {
         "on kernel {kernel}: {}; if that is meant, record it with `{COMMAND}`",
         grown.join("; ")
     );
+}
+
+/// The programs that every node loads.
+fn at_start(programs: &BTreeMap<String, Figures>) -> BTreeMap<String, Figures> {
+    let mut programs = programs.clone();
+    programs.retain(|name, _| name != FOR_TESTS && name != ON_DEMAND);
+    programs
+}
+
+fn verified(programs: &BTreeMap<String, Figures>) -> u32 {
+    programs.values().map(|figures| figures.verified).sum()
+}
+
+fn note_release(record: &mut Record) {
+    record.retain(|section, _| !section.ends_with(RELEASE));
+    for (kernel, programs) in record.clone() {
+        record.insert(format!("{kernel}{RELEASE}"), at_start(&programs));
+    }
 }
 
 /// Programs that have grown too much since the record.
@@ -183,7 +216,9 @@ fn read() -> Result<Record> {
 fn write(record: &Record) -> Result<()> {
     let mut text = format!(
         "# Instructions that the verifier walks through, and of the program itself, by kernel.\n\
-         # Growth by more than {MOST} % fails; made by `{COMMAND}`.\n"
+         # Growth by more than {MOST} % fails; made by `{COMMAND}`.\n\
+         # The programs of a start may together have {MOST} % more than those of the last release, whatever is recorded.\n\
+         # At a release, `{RECORD}=release` renews those sections.\n"
     );
     for (kernel, programs) in record {
         write!(text, "\n[\"{kernel}\"]\n")?;
