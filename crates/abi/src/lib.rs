@@ -63,7 +63,7 @@ pub use mac::{Mac, ROUTER_MAC};
 pub use masquerade::{NatEntry, NatKey, PortRange};
 pub use mesh::{DIRECT_RETURN_PROBE, MeshDirection, MeshHeader};
 pub use multicast::{Member, MemberKey};
-pub use node::{ErrorCredit, LAYOUT, MARK_UNSOLICITED, NetId, Settings};
+pub use node::{ErrorCredit, LAYOUT, MARK_UNSOLICITED, MOST_NODES, NetId, Settings};
 pub use path::{Path, SizeProbe, fragmenter};
 pub use pick::{client_hash, connection_hash, cursor_key, pick_index};
 pub use policy::{DenialCount, DenialKey, Identity, PrefixKey, ReplyKey, RuleKey};

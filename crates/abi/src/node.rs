@@ -14,6 +14,9 @@ impl NetId {
 /// Version of all layouts in this crate. Pinned maps of another version are not reused.
 pub const LAYOUT: u32 = 10;
 
+/// The largest capacity of the maps that have an entry for each node.
+pub const MOST_NODES: u32 = 1 << 14;
+
 /// Packet mark for `to_task`, set by the node's nftables rules on unsolicited packets.
 pub const MARK_UNSOLICITED: u32 = 0x6e65_7464;
 

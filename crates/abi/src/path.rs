@@ -83,15 +83,15 @@ impl SizeProbe {
 /// stands for its node, and the program at the pair turns each IPv4 fragment into an IPv6 fragment.
 pub mod fragmenter {
     /// The bits of a destination with the node's number.
-    pub const NODE: u32 = 0xfff;
+    pub const NODE: u32 = crate::MOST_NODES - 1;
     /// The bit of a destination for the node's address inside the encrypted underlay.
-    pub const ENCRYPTED: u32 = 0x1000;
+    pub const ENCRYPTED: u32 = 0x4000;
     /// The prefix length of the destinations.
-    pub const PREFIX: u8 = 19;
+    pub const PREFIX: u8 = 17;
     /// The offset of the source address in the block.
-    pub const SOURCE: u32 = 0x2001;
+    pub const SOURCE: u32 = 0x8001;
     /// The offset of the next hop.
-    pub const NEXT_HOP: u32 = 0x2002;
+    pub const NEXT_HOP: u32 = 0x8002;
     /// The pair's MTU: the headers of IPv6 and its fragments are 28 bytes longer than that of IPv4.
     pub const MTU: u32 = super::Path::LEAST_V6 as u32 - 28;
 }

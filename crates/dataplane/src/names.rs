@@ -116,9 +116,9 @@ impl Names {
         link(&format!("nh{}", self.tag))
     }
 
-    /// The first of the fragmenter's addresses: a /18 in 240.0.0.0/5, which is reserved (RFC 1112 §4).
+    /// The first of the fragmenter's addresses: a /16 in 240.0.0.0/5, which is reserved (RFC 1112 §4).
     pub(crate) fn fragmenter_block(&self) -> Ipv4Addr {
-        Ipv4Addr::from_bits(0xf000_0000 | murmur3_32(self.instance.as_bytes(), 0) >> 19 << 14)
+        Ipv4Addr::from_bits(0xf000_0000 | murmur3_32(self.instance.as_bytes(), 0) >> 21 << 16)
     }
 
     /// Name prefix of all gateway attachments.

@@ -7,10 +7,13 @@ use super::{Dataplane, Prepared, problem};
 use crate::applied::Applied;
 use crate::desired::Desired;
 use crate::kernel::bpf::{self, Census, LoadError, LoadOptions, Maps, Programs, Samples};
+use crate::kernel::netlink::Netlink;
+use crate::path_sizes::PathSizes;
 use crate::plan::{Change, plan, truncated};
 use crate::problem::Problem;
 use crate::reader::locked;
 use crate::rejection::Rejections;
+use crate::routing::Router;
 
 /// Time until a growth that has failed is tried again.
 const RETRY: Duration = Duration::from_secs(60);
@@ -54,6 +57,7 @@ impl Dataplane {
                 + desired.services.len()
                 + desired.node_addresses.len()
                 + gateways,
+            nodes: desired.vteps.len(),
             masquerades: desired.masquerade.is_some(),
             flows: self.flow_capacity,
             vips: desired.services.len(),
@@ -132,6 +136,11 @@ impl Dataplane {
         if let Some(copied) = flows {
             let keys = copied.into_iter().map(|(key, _)| key).collect();
             maps.catch_up_flows(keys, &self.maps).map_err(problem)?;
+        }
+        if maps.vteps.capacity() != self.maps.vteps.capacity() {
+            // These tasks keep the maps that they were started with.
+            self.router = Router::start(maps.routing.clone(), Netlink::open().map_err(problem)?);
+            self.path_sizes = PathSizes::start(maps.routing.clone());
         }
         if let Some((programs, samples)) = loaded {
             self.programs = programs;

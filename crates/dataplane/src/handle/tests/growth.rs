@@ -1,6 +1,8 @@
 //! Maps that grow or appear, and programs that are loaded, when they are needed.
 
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use abi::Rate;
 use model::persistent::Persistent as _;
@@ -93,5 +95,34 @@ fn optional_maps_and_programs_appear_at_their_first_use() {
         run("ip link set tun0 up");
         dataplane.audit(&wanted).await.unwrap();
         assert!(is_loaded());
+    });
+}
+
+#[test]
+fn maps_of_nodes_grow_for_ten_thousand() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let (server, client) = (Namespace::new(), Namespace::new());
+        let mut wanted = pair(&[&server, &client]);
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        dataplane.apply(&wanted).await.unwrap();
+        let before = dataplane.maps.vteps.range(0..3).unwrap();
+        assert_eq!(dataplane.maps.vteps.capacity(), 4096);
+
+        // This namespace has no route to them.
+        let first = Ipv4Addr::new(198, 18, 0, 0).to_bits();
+        let nodes = (first..first + 10_000).map(|bits| IpAddr::from(Ipv4Addr::from_bits(bits)));
+        wanted.vteps.extend(nodes);
+        dataplane.apply(&wanted).await.unwrap();
+        assert_eq!(dataplane.maps.vteps.range(0..3).unwrap(), before);
+        let (last, node) = dataplane.status.vteps.last_key_value().unwrap();
+        assert_eq!(*last, 10_002);
+        connect(&client, "10.0.1.100:80", &listen(&server));
+
+        // The task that measures paths has the new map, too.
+        let (paths, start) = (&dataplane.maps.routing.paths, Instant::now());
+        while paths.get(last).unwrap().unwrap().address != (*node).into() {
+            assert!(start.elapsed() < Duration::from_secs(120));
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
     });
 }

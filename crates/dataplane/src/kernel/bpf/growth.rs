@@ -9,7 +9,7 @@ use std::fs;
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
 
-use abi::FlowKey;
+use abi::{FlowKey, MOST_NODES};
 
 use super::mapping::Ranges;
 use super::maps::{Maps, open};
@@ -20,7 +20,7 @@ use super::sys::{self, MapInfo};
 use super::table::{Plain, Table, TableError};
 
 /// The maps, with their first and their largest capacities.
-pub(super) const GROWING: [(&str, u32, u32); 11] = [
+pub(super) const GROWING: [(&str, u32, u32); 16] = [
     ("ENDPOINTS", 1 << 15, 1 << 18),
     ("SERVICES", 1 << 15, 1 << 18),
     ("PUBLISHED", 1 << 15, 1 << 18),
@@ -31,11 +31,19 @@ pub(super) const GROWING: [(&str, u32, u32); 11] = [
     ("MEMBERS", 1 << 15, 1 << 18),
     // In one step and before its first entry: a copy would miss new connections.
     ("MASQUERADED", 1, MOST_MASQUERADED),
+    // In one step, at `MANY_NODES`.
+    ("VTEPS", 1 << 12, MOST_NODES),
+    ("PATHS", 1 << 12, MOST_NODES),
+    ("NEIGHBOURS", 1 << 12, MOST_NODES),
+    ("TUNNELS", 1 << 12, MOST_NODES),
+    ("VTEP_IDS", 1 << 12, 2 * MOST_NODES),
     // When the planner finds no room for a table.
     (PICKS, 1 << 17, MOST_PICKS),
     // To the capacity in the settings, in one step.
     (FLOWS, DEFAULT_FLOWS, u32::MAX),
 ];
+/// The number of nodes that fill half of `VTEP_IDS`, which has two entries for a node with encryption.
+const MANY_NODES: usize = 1024;
 const PICKS: &str = "PICKS";
 pub(crate) const FLOWS: &str = "FLOWS";
 /// Entries of that map without a setting. Only its buckets take memory at once.
@@ -58,6 +66,7 @@ pub(crate) struct Census {
     pub(crate) ports: usize,
     pub(crate) identities: usize,
     pub(crate) backends: usize,
+    pub(crate) nodes: usize,
     pub(crate) masquerades: bool,
     /// The capacities that the array of backend tables and the flow map are to have.
     pub(crate) picks: u32,
@@ -74,10 +83,12 @@ impl Maps {
             ports,
             identities,
             backends,
+            nodes,
             picks,
             masquerades,
             flows,
         } = census;
+        let nodes = usize::from(nodes >= MANY_NODES) * MOST_NODES as usize;
         let usage = [
             (addresses, self.endpoints.capacity()),
             (vips, self.services.capacity()),
@@ -91,6 +102,11 @@ impl Maps {
                 usize::from(masquerades) * MOST_MASQUERADED as usize,
                 self.masqueraded.capacity(),
             ),
+            (nodes, self.vteps.capacity()),
+            (nodes, self.routing.paths.capacity()),
+            (nodes, self.routing.neighbours.capacity()),
+            (nodes, self.tunnels.capacity()),
+            (nodes, self.vtep_ids.capacity()),
         ];
         let short_of = |factor: usize| {
             GROWING.into_iter().zip(usage).filter_map(
@@ -148,6 +164,11 @@ impl Maps {
             to.write(0, &from_ranges.read(0..from.capacity())?)
         })?;
         fill(pins, &self.members)?;
+        fill(pins, &self.vteps)?;
+        fill(pins, &self.routing.paths)?;
+        fill(pins, &self.routing.neighbours)?;
+        fill(pins, &self.tunnels)?;
+        fill(pins, &self.vtep_ids)?;
         fill(pins, &self.masqueraded)?;
         fill(pins, &self.flows)?;
         fill(pins, &self.loads)
