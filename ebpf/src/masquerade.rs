@@ -20,7 +20,7 @@ use crate::{
     flows, fragments,
     global::global,
     link,
-    maps::{GROWS, NAT_SCRATCH, first, slot},
+    maps::{GROWS, NAT_SCRATCH, Scratch, first, slot},
     recent, rewrite,
     route::NextHop,
     skb::{HelperRead, Skb},
@@ -31,16 +31,6 @@ static MASQUERADE: Array<PortRange, 1> = Array::new();
 
 #[btf_map]
 static MASQUERADED: HashMap<NatKey, NatEntry, 1024, GROWS> = HashMap::new();
-
-/// Values for one packet: the stack has no room for them.
-#[repr(C)]
-pub(crate) struct Scratch {
-    /// The packet's own key.
-    key: NatKey,
-    /// For a task's packet, the key by the node's port.
-    node: NatKey,
-    new: NatEntry,
-}
 
 /// The node's ports; `None` if nftables masquerades.
 #[inline(always)]

@@ -5,14 +5,15 @@
 
 use core::{marker::PhantomData, mem::offset_of};
 
-use abi::{DropReason, ErrorCredit, Flow, FlowKey, FragmentKey, Header, Quote, Vtep};
+use abi::{
+    DropReason, ErrorCredit, Flow, FlowKey, FragmentKey, Header, NatEntry, NatKey, Quote, Vtep,
+};
 use aya_ebpf::{btf_maps::PerCpuArray, macros::btf_map};
 
 use crate::{
     deliver::policy,
     encapsulation::OuterHeaders,
     flows::{Opening, Translation},
-    masquerade,
     route::FibLookup,
     trace::PacketReason,
 };
@@ -44,7 +45,7 @@ slots! {
     ROUTE = route: FibLookup,
     /// A node as it is inside the encrypted underlay.
     INSIDE = inside: Vtep,
-    NAT_SCRATCH = masquerade: masquerade::Scratch,
+    NAT_SCRATCH = masquerade: Scratch,
     POLICY_KEYS = policy: policy::Keys,
     RARE = rare: Rare,
     NOTE = note: PacketReason,
@@ -115,4 +116,14 @@ pub(crate) struct Rare {
     pub(crate) quote: Quote,
     /// The start of the packet that is being answered with an ICMP error.
     pub(crate) answered: [u32; 14],
+}
+
+/// The values for one masqueraded packet.
+#[repr(C)]
+pub(crate) struct Scratch {
+    /// The packet's own key.
+    pub(crate) key: NatKey,
+    /// For a task's packet, the key by the node's port.
+    pub(crate) node: NatKey,
+    pub(crate) new: NatEntry,
 }
