@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use model::Id;
 use model::edge::{self, Floating};
+use model::persistent;
 use model::spec::Availability;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::object::{
     Config, Edge, Kind, Network, Node, NodeData, Object, Secret, Service, Stored, Task, TaskState,
     Volume,
 };
-use crate::state::{Event, State};
+use crate::state::{Event, Key, State};
 
 /// The node itself, the edge, and the tasks that it has to run or to end, with their services, networks, secrets, configs
 /// and volumes. Ended tasks are not included.
@@ -20,7 +22,20 @@ use crate::state::{Event, State};
 /// A node announces the services in its assignment by gossip. So that a name exists as long as its service does, managers also get
 /// the services without a serving task. A node keeps the services of its ended tasks, which covers the moment until managers do.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Assignment(BTreeMap<(Kind, Id), Object>);
+pub struct Assignment(#[serde(serialize_with = "write", deserialize_with = "read")] Objects);
+
+/// Persistent, so that the assignments of a manager share the services without a serving task, and differences skip those.
+type Objects = OrdMap<(Kind, Id), Object>;
+
+fn write<S: Serializer>(objects: &Objects, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(objects)
+}
+
+fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Objects, D::Error> {
+    Ok(BTreeMap::<(Kind, Id), Object>::deserialize(deserializer)?
+        .into_iter()
+        .collect())
+}
 
 /// Difference between two assignments.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -36,6 +51,9 @@ impl Assignment {
     #[must_use]
     pub fn of(state: &State, node: Id) -> Self {
         let mut all = Self::default();
+        if state.has_format_10() && state.get(node).is_some_and(is_manager) {
+            all.0 = state.unserved().clone();
+        }
         let mut needed = BTreeSet::from([(Node::KIND, node), (Edge::KIND, Edge::ID)]);
         let ingress = state.get::<Node>(node).and_then(|it| it.ingress.as_ref());
         needed.extend(ingress.map(|it| (Network::KIND, it.network)));
@@ -47,28 +65,28 @@ impl Assignment {
                 needed.insert((Service::KIND, task.service));
             }
         }
-        if state.has_format_10() && state.get(node).is_some_and(is_manager) {
-            let unserved = state
-                .all::<Service>()
-                .filter(|service| !state.tasks_of(service.id).any(|task| is_serving(task)));
-            unserved.for_each(|service| all.add(service));
-        }
         let had = |it: &Volume| it.superseded.iter().any(|it| it.node == node);
         let volumes = state
-            .all::<Volume>()
+            .candidates::<Volume>(Key::Node(node))
             .filter(|it| it.concerns(node) || had(it));
         volumes.for_each(|it| all.add(it));
         let host = state.node_name(node);
-        let own = state.all::<NodeData>().filter(|data| data.node == host);
+        let own = state
+            .candidates::<NodeData>(Key::Host(&host))
+            .filter(|data| data.node == host);
         own.for_each(|data| all.add(data));
-        for (kind, id) in needed {
-            all.0
-                .extend(state.object(kind, id).map(|it| ((kind, id), it)));
-        }
         // All nodes describe a service alike, also those whose tasks are still on its former networks.
-        let uses = all.all::<Service>().flat_map(|it| &it.spec.task.networks);
-        for id in BTreeSet::from_iter(uses.map(|it| it.network)) {
-            state.get::<Network>(id).inspect(|it| all.add(it));
+        let services = needed.iter().filter(|(kind, _)| *kind == Service::KIND);
+        let services = services.filter_map(|(_, id)| state.get::<Service>(*id));
+        let uses = services.flat_map(|service| &service.spec.task.networks);
+        needed.extend(Vec::from_iter(
+            uses.map(|used| (Network::KIND, used.network)),
+        ));
+        for (kind, id) in needed {
+            if !all.0.contains_key(&(kind, id)) {
+                all.0
+                    .extend(state.object(kind, id).map(|object| ((kind, id), object)));
+            }
         }
         all
     }
@@ -77,7 +95,7 @@ impl Assignment {
     /// after the event, or a later one.
     #[must_use]
     pub fn concerned(event: &Event, state: &State) -> Option<BTreeSet<Id>> {
-        let serves = |object: &Option<Object>| matches!(object, Some(Object::Task(task)) if is_serving(task));
+        let serves = |object: &Option<Object>| matches!(object, Some(Object::Task(task)) if task.is_serving());
         let is_service = |object: &Object| matches!(object, Object::Service(_));
         let mut nodes = BTreeSet::new();
         if serves(&event.before) != serves(&event.after)
@@ -141,18 +159,23 @@ impl Assignment {
     /// The difference to `next`; `None` if they are equal.
     #[must_use]
     pub fn difference_to(&self, next: &Self) -> Option<Difference> {
-        let is_new = |(key, object): &(&(Kind, Id), &Object)| {
-            self.0
-                .get(key)
-                .is_none_or(|known| !tells_same(known, object))
-        };
-        let put = next.0.iter().filter(is_new);
-        let gone = self.0.keys().filter(|key| !next.0.contains_key(key));
-        let difference = Difference {
-            put: put.map(|(_, object)| object.clone()).collect(),
-            gone: gone.copied().collect(),
-        };
+        let mut difference = Difference::default();
+        for (key, known, next) in persistent::changes(&self.0, &next.0) {
+            match next {
+                Some(next) if known.is_some_and(|known| tells_same(known, next)) => {}
+                Some(next) => difference.put.push(next.clone()),
+                None => difference.gone.push(*key),
+            }
+        }
         (difference != Difference::default()).then_some(difference)
+    }
+
+    /// The objects that differ from an earlier assignment, each with its old and its new version.
+    pub fn changes_since<'a>(
+        &'a self,
+        earlier: &'a Self,
+    ) -> impl Iterator<Item = (Option<&'a Object>, Option<&'a Object>)> {
+        persistent::changes(&earlier.0, &self.0).map(|(_, old, new)| (old, new))
     }
 
     pub fn apply(&mut self, difference: Difference) {
@@ -241,10 +264,6 @@ impl Assignment {
 
 fn is_assigned(task: &Task) -> bool {
     task.status.state >= TaskState::Assigned && !task.status.state.has_ended()
-}
-
-fn is_serving(task: &Task) -> bool {
-    task.status.state == TaskState::Running && task.is_wanted()
 }
 
 fn is_manager(node: &Arc<Node>) -> bool {

@@ -193,13 +193,15 @@ impl Deref for Draft {
         }
         self.state.get_or_init(|| {
             let mut state = self.base.clone();
-            // Old versions go first: another object may have taken the name of one.
-            for &(kind, id) in self.changes.keys() {
-                state.replace(self.base.object(kind, id).as_ref(), None);
-            }
-            for after in self.changes.values() {
-                state.replace(None, after.as_ref());
-            }
+            let old = Vec::from_iter(
+                self.changes
+                    .keys()
+                    .map(|&(kind, id)| self.base.object(kind, id)),
+            );
+            let changes = old.iter().zip(self.changes.values());
+            state.replace_all(&Vec::from_iter(
+                changes.map(|(old, new)| (old.as_ref(), new.as_ref())),
+            ));
             state
         })
     }

@@ -10,7 +10,7 @@ use model::spec::{Constraint, PublishSpec, ServiceSpec};
 
 use crate::draft::Draft;
 use crate::object::{Outcome, SavedRevision, Service, StackHistory, Task, Tie, stack_of};
-use crate::state::State;
+use crate::state::{Key, State};
 use crate::volumes::claim::written_paths;
 use crate::volumes::ties;
 
@@ -161,7 +161,7 @@ pub(crate) fn forget_left_ties(draft: &mut Draft, spec: &ServiceSpec) {
 /// The restricted ports that services of stacks have given up.
 pub(crate) fn port_rules(state: &State) -> impl Iterator<Item = &PublishSpec> {
     state
-        .all::<StackHistory>()
+        .candidates::<StackHistory>(Key::LeftPorts)
         .flat_map(|history| &history.removed_ports)
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn store_port_rule(draft: &mut Draft, spec: &ServiceSpec, port: &Publ
 }
 
 pub(crate) fn forget_port_rules(draft: &mut Draft, is_meant: impl Fn(&PublishSpec) -> bool) {
-    let histories = draft.all::<StackHistory>();
+    let histories = draft.candidates::<StackHistory>(Key::LeftPorts);
     let histories = histories.filter(|history| history.removed_ports.iter().any(&is_meant));
     for id in Vec::from_iter(histories.map(|history| history.id)) {
         draft.change(id, |history: &mut StackHistory| {

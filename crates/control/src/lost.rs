@@ -1,6 +1,6 @@
 //! Decides which records of lost nodes are void. Only a node itself can withdraw its records from gossip.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::policy::TaskPolicy;
@@ -8,7 +8,7 @@ use model::spec::{Availability, NetworkSpec, PublishSpec, ServiceSpec};
 use model::{Id, PublishMode};
 
 use crate::object::{Edge, Kind, Network, Node, NodeState, Object, Service, Slot, Task, TaskState};
-use crate::state::State;
+use crate::state::{Key, State};
 use crate::time::Time;
 
 /// A node that returns within this time drains its tasks itself, which resets no connection.
@@ -58,13 +58,14 @@ pub(crate) fn note_restrictions(base: &State, changes: &mut Changes) {
         base.get::<Network>(id)
             .is_some_and(|it| network(base, changes, id) != Some(&it.spec))
     };
-    let services: Vec<_> = if changed(Kind::Network).any(has_other_spec) {
-        base.all::<Service>().collect()
-    } else {
-        changed(Kind::Service)
-            .filter_map(|it| base.get::<Service>(it))
-            .collect()
-    };
+    let networks = changed(Kind::Network).filter(|id| has_other_spec(*id));
+    let members = networks.flat_map(|id| base.candidates::<Service>(Key::Network(id)));
+    let ids = BTreeSet::from_iter(
+        members
+            .map(|member| member.id)
+            .chain(changed(Kind::Service)),
+    );
+    let services = ids.into_iter().filter_map(|id| base.get::<Service>(id));
     for old in services {
         let key = (Kind::Service, old.id);
         let new = match changes.get(&key) {

@@ -16,6 +16,7 @@ use model::spec::Mode;
 use crate::draft::Draft;
 use crate::object::{Kind, Node, Service, Slot, Task, TaskState};
 use crate::restart;
+use crate::state::Key;
 
 /// Maximum number of a service's tasks that wait for addresses or a node. Further slots are filled as those are placed,
 /// which bounds the work of a decision, and the state of a service that the cluster has no room for.
@@ -52,7 +53,10 @@ fn concerned(draft: &Draft) -> BTreeMap<Id, BTreeSet<Id>> {
     }
     let nodes = draft.changed(Kind::Node);
     if !nodes.is_empty() {
-        for service in draft.all().filter(|service| is_global(service)) {
+        for service in draft
+            .candidates(Key::Global)
+            .filter(|service| is_global(service))
+        {
             services.entry(service.id).or_default().extend(&nodes);
         }
     }

@@ -16,7 +16,7 @@ use crate::draft::Draft;
 use crate::object::{
     Kind, Service, Task, TaskState, Volume, VolumeFiles, VolumeUser, is_placed, is_wanted,
 };
-use crate::state::State;
+use crate::state::{Key, State};
 use crate::time::Time;
 use crate::volumes::claim::{self, claims};
 use crate::volumes::{add_user, claimants, create, last_writers, predecessors};
@@ -24,9 +24,10 @@ use crate::volumes::{add_user, claimants, create, last_writers, predecessors};
 /// Records volumes and their users.
 #[derive(Debug, Default)]
 pub(crate) struct Ownership {
-    /// The services that had claims when all were last checked for volumes without a record. Changes of others cost no
-    /// such check.
-    claiming: Option<BTreeSet<Id>>,
+    /// The volumes that each service has claimed, as far as decisions have seen. A changed or removed service no longer says so.
+    claimed: BTreeMap<Id, BTreeSet<String>>,
+    /// The volumes that have to leave their owners.
+    leaving: BTreeSet<Id>,
     pauses: moves::Pauses,
     /// The end of a pause or a move, or the next attempt to move a volume off its owner.
     due: Option<Time>,
@@ -35,41 +36,70 @@ pub(crate) struct Ownership {
 impl Ownership {
     /// The decisions before tasks are replaced and placed.
     pub(crate) fn decide(&mut self, draft: &mut Draft) {
-        let has_claims = |id: &Id| {
-            draft
-                .get::<Service>(*id)
-                .is_some_and(|it| claim::has_any(it))
-        };
-        let is_outdated = self.claiming.as_ref().is_none_or(|claiming| {
-            let changed = draft.changed(Kind::Service);
+        let mut names = self.note_claims(draft);
+        let changed = draft
+            .changed(Kind::Volume)
+            .into_iter()
+            .filter_map(|id| draft.get::<Volume>(id));
+        names.extend(
             changed
-                .iter()
-                .any(|it| claiming.contains(it) || has_claims(it))
-        });
-        let is_new = |id| {
-            draft
-                .get::<Volume>(id)
-                .is_some_and(|it| it.services.is_empty())
-        };
-        if is_outdated || draft.changed(Kind::Volume).into_iter().any(is_new) {
-            adopt(draft);
-            note_services(draft);
-            let services = draft.all::<Service>().filter(|it| claim::has_any(it));
-            self.claiming = Some(services.map(|it| it.id).collect());
+                .filter(|volume| volume.services.is_empty())
+                .map(|volume| volume.name.clone()),
+        );
+        if !names.is_empty() {
+            adopt(draft, &names);
+            note_services(draft, &names);
         }
-        for volume in all(draft) {
+        for volume in unsettled(draft) {
             crate::volumes::returns::decide(draft, &volume);
         }
         // Before the users that have failed to start are released.
         let arrival = arrivals::decide(draft);
-        for volume in all(draft) {
+        for volume in touched(draft) {
             release(draft, &volume);
         }
         let pause = moves::decide(draft, &mut self.pauses);
-        self.due = [arrival, pause, evacuation::decide(draft)]
+        self.leaving
+            .extend(touched(draft).iter().map(|volume| volume.id));
+        self.due = [arrival, pause, evacuation::decide(draft, &mut self.leaving)]
             .into_iter()
             .flatten()
             .min();
+    }
+
+    /// Returns the volumes that the changed services claim, or have claimed.
+    fn note_claims(&mut self, draft: &Draft) -> BTreeSet<String> {
+        let mut names = BTreeSet::new();
+        for id in draft.changed(Kind::Service) {
+            let before = self.claimed.remove(&id);
+            let now = draft
+                .get::<Service>(id)
+                .map(|service| claimed_by(draft, service))
+                .unwrap_or_default();
+            if before.is_some() || !now.is_empty() {
+                let used = draft
+                    .tasks_of(id)
+                    .flat_map(|task| draft.volumes_of(task.id));
+                names.extend(used.map(|volume| volume.name.clone()));
+            }
+            names.extend(before.into_iter().flatten().chain(now.iter().cloned()));
+            self.claimed.extend((!now.is_empty()).then_some((id, now)));
+        }
+        // A new leader has no memory of services that were removed before its term.
+        let changed = draft
+            .changed(Kind::Volume)
+            .into_iter()
+            .filter_map(|id| draft.get::<Volume>(id));
+        let is_noted = |volume: &Volume, name: &String| {
+            let claimed = draft
+                .named::<Service>(name)
+                .and_then(|service| self.claimed.get(&service.id));
+            claimed.is_some_and(|claimed| claimed.contains(&volume.name))
+        };
+        let outdated =
+            changed.filter(|volume| !volume.services.iter().all(|name| is_noted(volume, name)));
+        names.extend(outdated.map(|volume| volume.name.clone()));
+        names
     }
 
     pub(crate) const fn due(&self) -> Option<Time> {
@@ -77,13 +107,83 @@ impl Ownership {
     }
 }
 
-fn all(state: &State) -> Vec<Arc<Volume>> {
-    state.all::<Volume>().cloned().collect()
+/// The volumes that a service claims in any slot, and that its tasks of earlier specs claim.
+fn claimed_by(state: &State, service: &Service) -> BTreeSet<String> {
+    if !claim::has_any(service) {
+        return BTreeSet::new();
+    }
+    let earlier = state
+        .tasks_of(service.id)
+        .filter(|task| task.generation != service.generation);
+    let of_tasks = earlier.flat_map(|task| claims(state, task));
+    claim::of_all_slots(service)
+        .into_iter()
+        .chain(of_tasks)
+        .map(|claim| claim.name)
+        .collect()
 }
 
-fn note_services(draft: &mut Draft) {
+/// The volumes that may be moving, arriving or returning, or have a user that waits.
+fn unsettled(state: &State) -> Vec<Arc<Volume>> {
+    state
+        .candidates::<Volume>(Key::Unsettled)
+        .cloned()
+        .collect()
+}
+
+/// The volumes that have changed, or whose nodes, users or claimants have.
+fn touched(draft: &Draft) -> Vec<Arc<Volume>> {
+    #[cfg(test)]
+    if crate::state::probe::is_whole() {
+        return draft.all().cloned().collect();
+    }
+    if draft.tables.volumes.is_empty() {
+        return Vec::new();
+    }
+    let (mut keys, mut names) = (
+        Vec::from_iter(draft.changed(Kind::Node).into_iter().map(Key::Node)),
+        BTreeSet::new(),
+    );
+    for id in draft.changed(Kind::Task) {
+        keys.push(Key::User(id));
+        let claims = draft
+            .get::<Task>(id)
+            .into_iter()
+            .flat_map(|task| claims(draft, task));
+        names.extend(claims.map(|claim| claim.name));
+    }
+    for service in draft
+        .changed(Kind::Service)
+        .into_iter()
+        .filter_map(|id| draft.get::<Service>(id))
+    {
+        names.extend(claimed_by(draft, service));
+    }
+    let mut ids = BTreeSet::from_iter(draft.changed(Kind::Volume));
+    ids.extend(
+        draft
+            .candidates_of::<Volume, _>(keys)
+            .iter()
+            .map(|volume| volume.id),
+    );
+    ids.extend(named(draft, &names).iter().map(|volume| volume.id));
+    ids.into_iter()
+        .filter_map(|id| draft.get(id))
+        .cloned()
+        .collect()
+}
+
+fn named(state: &State, names: &BTreeSet<String>) -> Vec<Arc<Volume>> {
+    names
+        .iter()
+        .filter_map(|name| state.named(name))
+        .cloned()
+        .collect()
+}
+
+fn note_services(draft: &mut Draft, volumes: &BTreeSet<String>) {
     let mut names = BTreeMap::<_, Vec<_>>::new();
-    for service in draft.all::<Service>() {
+    for service in draft.volume_candidates(volumes.iter().map(String::as_str)) {
         for claim in claim::of_all_slots(service) {
             names
                 .entry(claim.name)
@@ -91,7 +191,7 @@ fn note_services(draft: &mut Draft) {
                 .push(service.spec.name.to_string());
         }
     }
-    for volume in all(draft) {
+    for volume in named(draft, volumes) {
         let mut services = names.remove(&volume.name).unwrap_or_default();
         services.sort();
         if services != volume.services {
@@ -105,9 +205,9 @@ fn note_services(draft: &mut Draft) {
 /// Records the volumes of tasks that were placed without a claim: before the upgrade, or as one of several replicas.
 /// Services that write copies on different nodes get no record, and each stays where it is. A last replica or a
 /// reader that is not on the recorded owner is replaced.
-fn adopt(draft: &mut Draft) {
-    let claimants = claimants(draft);
-    for volume in all(draft) {
+fn adopt(draft: &mut Draft, names: &BTreeSet<String>) {
+    let claimants = claimants(draft, names.iter().map(String::as_str));
+    for volume in named(draft, names) {
         let tasks = claimants.get(&volume.name).map_or(&[][..], Vec::as_slice);
         // A task that has become one of several replicas needs no fence.
         let is_free = |id: &Id| {
@@ -154,12 +254,15 @@ fn adopt(draft: &mut Draft) {
             add_user(draft, task, claim);
         }
     }
-    fence_removed_replicas(draft);
+    fence_removed_replicas(draft, names);
 }
 
 /// A replica that is being removed still writes, while the last one may be about to start.
-fn fence_removed_replicas(draft: &mut Draft) {
-    let services = draft.all::<Service>().filter(|it| claim::has_any(it));
+fn fence_removed_replicas(draft: &mut Draft, names: &BTreeSet<String>) {
+    let services = draft.volume_candidates(names.iter().map(String::as_str));
+    let services = services
+        .into_iter()
+        .filter(|service| claim::has_any(service));
     let tasks = services.flat_map(|it| draft.tasks_of(it.id));
     for task in Vec::from_iter(
         tasks
@@ -191,7 +294,7 @@ fn release(draft: &mut Draft, volume: &Volume) {
 
 /// Lets the users start whose predecessors have ended. It is the last decision.
 pub(crate) fn grant(draft: &mut Draft) {
-    for volume in all(draft) {
+    for volume in unsettled(draft) {
         for (id, user) in volume.users.iter().filter(|(_, it)| !it.may_start) {
             let Some((now, task)) = draft.get::<Volume>(volume.id).zip(draft.get::<Task>(*id))
             else {

@@ -8,9 +8,7 @@ use model::Id;
 
 use crate::draft::Draft;
 use crate::endings::ends_now;
-use crate::object::{
-    Kind, Node, NodeContainers, NodeState, Service, Slot, StackHistory, Task, TaskState, stack_of,
-};
+use crate::object::{Kind, Node, NodeContainers, NodeState, Service, Slot, Task, TaskState};
 use crate::releases::clear_history;
 use crate::time::Time;
 use crate::volumes::is_only_trace;
@@ -106,13 +104,9 @@ fn remove_histories(draft: &mut Draft) {
     {
         return;
     }
-    let services = draft.all::<Service>();
-    let stacks: BTreeSet<_> = services
-        .filter_map(|it| stack_of(&it.spec.labels))
-        .collect();
-    let histories = draft.all::<StackHistory>();
-    let stale = histories
-        .filter(|it| !stacks.contains(it.name.as_str()) && it.held_at(draft.time()).is_none());
+    let stale = draft
+        .abandoned_stacks()
+        .filter(|history| history.held_at(draft.time()).is_none());
     for history in stale.cloned().collect::<Vec<_>>() {
         clear_history(draft, &history);
     }

@@ -13,7 +13,7 @@ use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::new_tasks::NewTasks;
 use crate::object::{Node, NodeState, Service, Task, TaskState, TaskStatus, Volume};
-use crate::state::State;
+use crate::state::{Key, State};
 use crate::volumes::{claim, ties};
 
 const WAITING: &str = "waiting for a running task of service";
@@ -25,7 +25,7 @@ pub(crate) struct Guests(BTreeMap<String, Vec<Arc<Service>>>);
 impl Guests {
     pub(crate) fn of(state: &State) -> Self {
         let mut guests = BTreeMap::<String, Vec<_>>::new();
-        for service in state.all::<Service>() {
+        for service in state.candidates::<Service>(Key::Guest) {
             if let Some(provider) = service.spec.task.network_provider() {
                 guests
                     .entry(provider.to_ascii_lowercase())

@@ -15,10 +15,16 @@ use crate::object::{
 use crate::time::Time;
 
 mod find;
+mod index;
+mod keys;
 mod moment;
+#[cfg(test)]
+pub(crate) mod probe;
 mod recent;
 
 pub use find::FindError;
+use index::Index;
+pub use keys::{Key, Sum};
 use recent::Recent;
 
 /// All objects of the cluster. Clones share unchanged objects, so that decisions and snapshots can work on a copy.
@@ -29,6 +35,7 @@ pub struct State {
     names: OrdMap<(Kind, Arc<str>), Id>,
     tasks_of_services: OrdSet<(Id, Slot, Id)>,
     tasks_on_nodes: OrdSet<(Id, Id)>,
+    index: Index,
     recent: Recent,
     time: Time,
     format: Format,
@@ -90,7 +97,10 @@ impl State {
 
     /// All objects of a kind, by identifier.
     pub fn all<T: Stored + 'static>(&self) -> impl Iterator<Item = &Arc<T>> {
-        T::table(&self.tables).values()
+        T::table(&self.tables).values().inspect(|_| {
+            #[cfg(test)]
+            probe::visit();
+        })
     }
 
     /// The old and the new versions of the objects of a kind that differ from an earlier state.
@@ -172,7 +182,8 @@ impl State {
     /// The network of the routing mesh, unless it has been removed.
     #[must_use]
     pub fn ingress(&self) -> Option<&Arc<Network>> {
-        self.all::<Network>().find(|it| it.spec.ingress)
+        self.candidates::<Network>(Key::Ingress)
+            .find(|network| network.spec.ingress)
     }
 
     /// Tasks of a service in the order of their slots, including ended ones.
@@ -315,11 +326,19 @@ impl State {
 
     /// Replaces an object, and updates the indexes.
     pub(crate) fn replace(&mut self, before: Option<&Object>, after: Option<&Object>) {
-        if let Some(object) = before {
+        self.replace_all(&[(before, after)]);
+    }
+
+    /// The same for several objects, of which one may take the name of another.
+    pub(crate) fn replace_all(&mut self, changes: &[(Option<&Object>, Option<&Object>)]) {
+        for object in changes.iter().filter_map(|(before, _)| *before) {
             self.forget(object);
         }
-        if let Some(object) = after {
+        for object in changes.iter().filter_map(|(_, after)| *after) {
             self.note(object);
+        }
+        for (before, after) in changes {
+            self.reindex(*before, *after);
         }
     }
 
@@ -430,7 +449,7 @@ impl From<Contents> for State {
         let recent = contents.recent.into_iter();
         recent.for_each(|id| state.recent.note(id));
         let objects = contents.objects.iter();
-        objects.for_each(|object| state.note(object));
+        objects.for_each(|object| state.replace(None, Some(object)));
         state
     }
 }

@@ -10,7 +10,7 @@ use crate::new_tasks::takes_task;
 use crate::object::{
     Node, Service, Slot, Task, TaskEndings, TaskState, TaskStatus, UpdateState, Volume,
 };
-use crate::state::State;
+use crate::state::{Key, State};
 use crate::time::Time;
 
 /// Time for which a failure of a task is recent.
@@ -97,7 +97,10 @@ fn of_waiting(state: &State, service: &Service) -> Option<(String, String)> {
             .any(|it| it == service.spec.name.as_str())
             && it.owner.is_some_and(|it| state.is_down(it))
     };
-    let remedy = match state.all::<Volume>().find(is_lost) {
+    let remedy = match state
+        .candidates::<Volume>(Key::Service(service.spec.name.as_str()))
+        .find(is_lost)
+    {
         Some(volume) if volume.backup.awaits_restore => "netctl backup status".to_owned(),
         Some(volume) if volume.backup.last.is_some() => {
             format!("netctl volume recover {}", volume.name)

@@ -9,7 +9,7 @@ pub(crate) mod ties;
 pub(crate) mod unnamed;
 pub(crate) mod usage;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::Id;
@@ -21,28 +21,38 @@ use crate::object::{
     Meta, MoveState, Node, NodeState, Service, Task, TaskState, Volume, VolumeFiles, VolumeUser,
     is_placed, is_wanted,
 };
-use crate::state::State;
+use crate::state::{Key, State};
 
 /// The global services and those with replicas that mount a volume, each with whether it writes. No record lists them.
 pub fn sharers<'a>(
     state: &'a State,
     volume: &'a Volume,
 ) -> impl Iterator<Item = (&'a Arc<Service>, bool)> {
-    state.all::<Service>().filter_map(|service| {
-        let same = claim::shared(service)
-            .into_iter()
-            .filter(|it| it.name == volume.name);
-        Some((service, same.map(|it| it.writes).max()?))
-    })
+    state
+        .volume_candidates([volume.name.as_str()])
+        .into_iter()
+        .filter_map(|service| {
+            let same = claim::shared(service)
+                .into_iter()
+                .filter(|it| it.name == volume.name);
+            Some((service, same.map(|it| it.writes).max()?))
+        })
 }
 
-/// Tasks with their claims, including ended ones, by the names of the volumes.
-pub(crate) fn claimants(state: &State) -> BTreeMap<String, Vec<(Arc<Task>, Claim)>> {
-    let mut all = BTreeMap::<_, Vec<_>>::new();
-    for service in state.all::<Service>().filter(|it| claim::has_any(it)) {
+/// The tasks that claim these volumes, including ended ones, with their claims, by the names of the volumes.
+pub(crate) fn claimants<'a, I: IntoIterator<Item = &'a str>>(
+    state: &State,
+    names: I,
+) -> BTreeMap<String, Vec<(Arc<Task>, Claim)>> {
+    let (names, mut all) = (BTreeSet::from_iter(names), BTreeMap::<_, Vec<_>>::new());
+    let services = state.volume_candidates(names.iter().copied()).into_iter();
+    for service in services.filter(|service| claim::has_any(service)) {
         let tasks = state.tasks_of(service.id);
         for task in tasks.filter(|it| it.desired != TaskState::Remove) {
-            for claim in claims(state, task) {
+            for claim in claims(state, task)
+                .into_iter()
+                .filter(|claim| names.contains(claim.name.as_str()))
+            {
                 let same = all.entry(claim.name.clone()).or_default();
                 same.push((task.clone(), claim));
             }
@@ -236,7 +246,7 @@ pub(crate) fn is_only_trace(state: &State, task: &Task) -> bool {
 
 /// The nodes of tasks that already read a new volume: its writer has to see the same files.
 pub(crate) fn readers(state: &State, claims: &[Claim]) -> Vec<Id> {
-    let claimants = claimants(state);
+    let claimants = claimants(state, claims.iter().map(|claim| claim.name.as_str()));
     let new = claims.iter().filter(|it| it.writes && !it.is_device);
     let others = new.filter_map(|it| claimants.get(&it.name)).flatten();
     let readers = others.filter(|(it, claim)| !claim.writes && is_placed(it) && is_wanted(it));
@@ -250,7 +260,9 @@ pub(crate) fn take(draft: &mut Draft, task: Id, claims: &[Claim]) {
     };
     for claim in claims {
         if claim.writes && draft.named::<Volume>(&claim.name).is_none() {
-            let claimants = claimants(draft).remove(&claim.name).unwrap_or_default();
+            let claimants = claimants(draft, [claim.name.as_str()])
+                .remove(&claim.name)
+                .unwrap_or_default();
             let writers = last_writers(draft, &claimants);
             if claim.is_device || writers.iter().all(|it| it.node == task.node) {
                 let owner = task.node.filter(|_| !claim.is_device);
@@ -266,8 +278,8 @@ pub(crate) fn take(draft: &mut Draft, task: Id, claims: &[Claim]) {
 
 impl State {
     /// The volumes of which a task is a user.
-    pub(crate) fn volumes_of(&self, task: Id) -> impl Iterator<Item = &Arc<Volume>> {
-        let all = self.all::<Volume>();
+    pub fn volumes_of(&self, task: Id) -> impl Iterator<Item = &Arc<Volume>> {
+        let all = self.candidates::<Volume>(Key::User(task));
         all.filter(move |it| it.users.contains_key(&task))
     }
 

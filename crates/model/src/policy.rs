@@ -258,6 +258,12 @@ impl Clients {
         self.0.iter().all(|it| it.starts_with(CONTAINER))
     }
 
+    /// The identities, each of which may end in `*`.
+    #[must_use]
+    pub fn patterns(&self) -> &[String] {
+        &self.0
+    }
+
     /// Whether an identity is meant.
     #[must_use]
     pub fn matches(&self, identity: &str) -> bool {

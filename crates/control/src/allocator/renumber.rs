@@ -29,9 +29,20 @@ impl Allocator {
             .filter_map(|it| draft.get(*it).cloned())
             .collect();
         let changed = draft.changed(Kind::Network);
-        let is_concerned = |it: &&Arc<Network>| !nodes.is_empty() || changed.contains(&it.id);
-        let networks = draft.all::<Network>().filter(|it| it.vni.is_some());
-        let networks: Vec<_> = networks.filter(is_concerned).cloned().collect();
+        let networks: Vec<_> = if nodes.is_empty() {
+            changed
+                .iter()
+                .filter_map(|id| draft.get::<Network>(*id))
+                .collect()
+        } else {
+            draft.all().collect()
+        };
+        let networks = Vec::from_iter(
+            networks
+                .into_iter()
+                .filter(|network| network.vni.is_some())
+                .cloned(),
+        );
         for network in networks {
             let is_changed = changed.contains(&network.id);
             let all = || draft.all::<Node>().cloned().collect();

@@ -8,7 +8,7 @@ use model::{EndpointMode, Id, Port, PublishMode};
 use super::ledger::{Holder, Space};
 use super::ranges::Range;
 use super::{Allocator, Shortage, claims};
-use crate::{Draft, Endpoint, Kind, Network, Published, Service, State, Task, TaskState, Vip};
+use crate::{Draft, Endpoint, Key, Kind, Network, Published, Service, State, Task, TaskState, Vip};
 
 /// Ports for services that request no particular one.
 const PORTS: Range = (30_000, 32_767);
@@ -203,7 +203,7 @@ fn conflict(state: &State, spec: &PublishSpec) -> String {
         return format!("all {} ports from 30000 to 32767 are in use", spec.protocol);
     };
     let has_port = |it: &Published| it.port == port && it.spec.protocol == spec.protocol;
-    let mut services = state.all::<Service>();
+    let mut services = state.candidates::<Service>(Key::Port(port, spec.protocol));
     let other = services.find(|it| it.endpoint.ports.iter().any(has_port));
     let other = other.map(|it| format!(" by service '{}' ({})", it.spec.name, it.id));
     let other = other.unwrap_or_default();
@@ -222,7 +222,10 @@ fn contested_ports(state: &State, service: &Service, ports: &[Published]) -> Vec
         if has(service) {
             return service.is_contested(port);
         }
-        state.tasks_of(service.id).next().is_some() && state.all::<Service>().any(|it| has(it))
+        state.tasks_of(service.id).next().is_some()
+            && state
+                .candidates::<Service>(Key::Port(port.port, port.spec.protocol))
+                .any(|it| has(it))
     };
     let in_host_mode = ports
         .iter()

@@ -9,7 +9,7 @@ use model::Id;
 use super::{LABEL, SCHEDULE, Subject, own_dump_obstacle, own_label, restore};
 use crate::draft::Draft;
 use crate::object::{Kind, LeftTies, Node, NodeData, Service, Slot, TaskState};
-use crate::state::State;
+use crate::state::{Key, State};
 use crate::template;
 use crate::volumes::{claim, ties};
 
@@ -114,7 +114,7 @@ pub(super) fn decide(draft: &mut Draft) {
 fn note_directories(draft: &mut Draft) {
     let mut tied = BTreeMap::<_, NodeData>::new();
     for service in draft
-        .all::<Service>()
+        .candidates::<Service>(Key::Tied)
         .filter(|service| !service.ties.is_empty())
     {
         for (_, tie) in ties::holding(&service.ties, &service.spec) {
@@ -245,7 +245,8 @@ fn mounting(state: &State, volume: &str) -> Vec<String> {
         })
     };
     state
-        .all::<Service>()
+        .volume_candidates([volume])
+        .into_iter()
         .filter(writes)
         .map(|service| service.spec.name.to_string())
         .collect()

@@ -9,6 +9,7 @@ use super::{SCHEDULE, node_data, restore};
 use crate::draft::Draft;
 use crate::object::{BackupRecord, Cluster, Kind, NodeData, Service, Volume};
 use crate::schedule::Schedule;
+use crate::state::Key;
 use crate::time::Time;
 use crate::timers::Timers;
 use crate::volumes::claim;
@@ -207,7 +208,7 @@ fn note_changed_labels(draft: &mut Draft) {
     });
     let volumes = claims.filter_map(|claim| Some(draft.named::<Volume>(&claim.name)?.id));
     let data = services.iter().flat_map(|service| {
-        let all = draft.all::<NodeData>();
+        let all = draft.candidates::<NodeData>(Key::Service(service.spec.name.as_str()));
         all.filter(|data| {
             data.services
                 .iter()

@@ -6,6 +6,7 @@ use model::spec::{ConfigSpec, DataFile, Process, SecretSpec};
 use super::{CommandError, check_version};
 use crate::draft::Draft;
 use crate::object::{Config, Kind, Meta, Secret, Service, Stored};
+use crate::state::Key;
 use crate::template;
 
 /// Creates a secret and returns its identifier.
@@ -113,7 +114,9 @@ fn check_unused<T: Stored>(
         let mut files = files(&service.spec.task.process).iter();
         files.any(|file| file.id == id)
     };
-    let users = draft.all::<Service>().filter(|service| uses(service));
+    let users = draft
+        .candidates::<Service>(Key::Data(id))
+        .filter(|service| uses(service));
     let services: Vec<_> = users.map(|it| it.spec.name.to_string()).collect();
     if services.is_empty() {
         return Ok(());

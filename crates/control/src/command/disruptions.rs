@@ -10,7 +10,7 @@ use model::{Id, Port};
 use super::access::{Access, has_same_number, has_same_target};
 use crate::lost::restricts;
 use crate::object::{Network, Node, NodeState, Service, TaskState};
-use crate::state::State;
+use crate::state::{Key, State};
 
 /// Most ports in a warning.
 const MAX_PORTS: usize = 20;
@@ -114,7 +114,9 @@ pub(super) fn unguarded(spec: &ServiceSpec, targets: &BTreeSet<Port>) -> String 
 
 /// Those warnings for the members of a network that has got its first list.
 pub(super) fn unguarded_members(state: &State, network: Id) -> Vec<String> {
-    let specs = state.all::<Service>().map(|it| &it.spec);
+    let specs = state
+        .candidates::<Service>(Key::Network(network))
+        .map(|it| &it.spec);
     let members = specs.filter(|it| it.task.networks.iter().any(|it| it.network == network));
     let warnings = members.filter_map(|spec| {
         let open = spec

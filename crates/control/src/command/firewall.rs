@@ -7,7 +7,7 @@ use model::spec::{PublishSpec, ServiceSpec};
 
 use super::{BadEdge, CommandError};
 use crate::draft::Draft;
-use crate::object::{Node, Service};
+use crate::object::Node;
 use crate::restrictions::firewall::{self, bypasses};
 use crate::restrictions::ports::{Number, key, number};
 use crate::state::State;
@@ -25,7 +25,8 @@ pub fn set_firewall(
         return obey(draft, |bypass| numbers.contains(&bypass.number()));
     }
     let all = draft
-        .all::<Service>()
+        .port_candidates(numbers.iter().copied())
+        .into_iter()
         .flat_map(|service| firewall::of_service(draft, service));
     let new = Vec::from_iter(all.filter(|bypass| numbers.contains(&bypass.number())));
     let is_unused = |number: &&Number| new.iter().all(|bypass| bypass.number() != **number);

@@ -14,6 +14,7 @@ use crate::hosts;
 use crate::object::{
     Kind, Meta, Network, Node, NodeContainers, Service, Slot, Task, TaskState, TaskStatus,
 };
+use crate::state::Key;
 use crate::state::{FindError, Refusal, State};
 
 /// Creates a network and returns its identifier.
@@ -268,7 +269,7 @@ pub fn attach(draft: &mut Draft, node: Id, network: Id, name: &str) -> Result<Id
         name: name.to_owned(),
         why,
     })?;
-    let mut tasks = draft.all::<Task>();
+    let mut tasks = draft.candidates::<Task>(Key::Standalone);
     if tasks.any(|it| is_attachment(it, name)) {
         let (kind, name) = (Kind::Task, name.to_owned());
         return Err(Refusal::NameTaken { kind, name }.into());
@@ -327,7 +328,7 @@ fn put_attachment(
 /// # Errors
 /// When it does not exist.
 pub fn detach(draft: &mut Draft, text: &str) -> Result<Id, CommandError> {
-    let mut tasks = draft.all::<Task>();
+    let mut tasks = draft.candidates::<Task>(Key::Standalone);
     let named = tasks.find(|it| is_attachment(it, text));
     let named = named.cloned();
     drop(tasks);
@@ -362,17 +363,20 @@ pub fn order_networks(state: &State, spec: &mut ServiceSpec) {
 /// An object that uses a network. Tasks whose service was removed do not count: they are ending, and stacks are removed
 /// at once with their networks.
 fn user(draft: &Draft, network: Id) -> Option<(Kind, Id)> {
-    let services = draft.all::<Service>().find_map(|service| {
-        let mut networks = service.spec.task.networks.iter();
-        if networks.any(|it| it.network == network) {
-            return Some((Kind::Service, service.id));
-        }
-        let mut tasks = draft.tasks_of(service.id);
-        let task = tasks.find(|task| task.uses(network))?;
-        Some((Kind::Task, task.id))
-    });
+    let services = draft
+        .with_tasks(&[Key::Network(network)])
+        .into_iter()
+        .find_map(|service| {
+            let mut networks = service.spec.task.networks.iter();
+            if networks.any(|it| it.network == network) {
+                return Some((Kind::Service, service.id));
+            }
+            let mut tasks = draft.tasks_of(service.id);
+            let task = tasks.find(|task| task.uses(network))?;
+            Some((Kind::Task, task.id))
+        });
     services.or_else(|| {
-        let mut tasks = draft.all::<Task>();
+        let mut tasks = draft.candidates::<Task>(Key::Network(network));
         let attachment = tasks.find(|it| !it.slot.has_service() && it.uses(network))?;
         Some((Kind::Task, attachment.id))
     })

@@ -9,7 +9,7 @@ use model::spec::{NetworkSpec, ServiceSpec};
 use super::{CommandError, labels};
 use crate::draft::Draft;
 use crate::object::{Network, Service};
-use crate::state::State;
+use crate::state::{Key, State};
 
 /// Prefixes of the options in which netd keeps Docker's settings of a network.
 const INTERNAL_OPTIONS: [&str; 3] = ["netd.ipam.", "netd.gateway.", "netd.reserved."];
@@ -91,7 +91,7 @@ pub fn change_network_clients(
     spec.check()?;
     let members = || {
         draft
-            .all::<Service>()
+            .candidates::<Service>(Key::Network(id))
             .map(|it| &it.spec)
             .filter(|it| it.task.networks.iter().any(|it| it.network == id))
     };
@@ -274,20 +274,31 @@ pub fn network_warnings(state: &State, spec: &NetworkSpec, coming: &[ServiceSpec
 #[must_use]
 pub fn orphaned_rules(state: &State, gone: &ServiceSpec, coming: &[ServiceSpec]) -> Vec<String> {
     let name = gone.name.as_str().to_ascii_lowercase();
-    let services = state.all::<Service>().map(|it| &it.spec).map(|it| {
-        (
-            it.name.as_str(),
-            &it.labels,
-            Policy::of_service(it).unwrap_or_default().from,
-        )
-    });
-    let networks = state.all::<Network>().map(|it| &it.spec).map(|it| {
-        (
-            it.name.as_str(),
-            &it.labels,
-            Policy::of_network(it).unwrap_or_default(),
-        )
-    });
+    let stems = (0..=name.len()).filter_map(|end| Some(format!("{}*", name.get(..end)?)));
+    let patterns = Vec::from_iter(stems.chain([name.clone()]));
+    let keys = || patterns.iter().map(|pattern| Key::Client(pattern));
+    let services = state
+        .candidates_of::<Service, _>(keys())
+        .into_iter()
+        .map(|it| &it.spec)
+        .map(|it| {
+            (
+                it.name.as_str(),
+                &it.labels,
+                Policy::of_service(it).unwrap_or_default().from,
+            )
+        });
+    let networks = state
+        .candidates_of::<Network, _>(keys())
+        .into_iter()
+        .map(|it| &it.spec)
+        .map(|it| {
+            (
+                it.name.as_str(),
+                &it.labels,
+                Policy::of_network(it).unwrap_or_default(),
+            )
+        });
     let others = services.chain(networks).filter(|it| {
         crate::stack_of(it.1).is_none_or(|it| Some(it) != crate::stack_of(&gone.labels))
     });
@@ -311,7 +322,13 @@ fn unmatched(
     let mut rules = rules.unwrap_or_default();
     rules.retain(|it| !it.peer.is_any() && !it.peer.are_containers());
     rules.retain(|rule| {
-        let mut all = state.all::<Service>().map(|it| &it.spec).chain(coming);
+        let stems = rule
+            .peer
+            .patterns()
+            .iter()
+            .map(|pattern| pattern.trim_end_matches('*'));
+        let services = stems.flat_map(|stem| state.with_name_prefix::<Service>(stem));
+        let mut all = services.map(|service| &service.spec).chain(coming);
         !all.any(|it| rule.peer.matches(&it.name.as_str().to_ascii_lowercase()))
     });
     let warnings = rules.into_iter().map(|rule| {

@@ -7,7 +7,7 @@ use model::policy::{Clients, Rule, TaskPolicy};
 use model::spec::{NetworkSpec, NetworkUse, ServiceSpec};
 
 use crate::object::{Network, Service};
-use crate::state::State;
+use crate::state::{Key, State};
 
 /// Most warnings of one command.
 const MAX_WARNINGS: usize = 10;
@@ -23,8 +23,14 @@ pub(super) fn of_service(state: &State, spec: &ServiceSpec) -> Vec<String> {
             .iter()
             .any(|it| it.network == other.network)
     };
+    let keys = spec
+        .task
+        .networks
+        .iter()
+        .map(|used| Key::Network(used.network));
     let others = state
-        .all::<Service>()
+        .candidates_of::<Service, _>(keys)
+        .into_iter()
         .filter(|it| it.spec.task.networks.iter().filter(is_shared).count() > 1);
     let pairs = others
         .filter_map(|it| Member::new(state, &it.spec))
@@ -36,7 +42,7 @@ pub(super) fn of_service(state: &State, spec: &ServiceSpec) -> Vec<String> {
 #[must_use]
 pub fn path_warnings(state: &State, network: Id) -> Vec<String> {
     let joined = state
-        .all::<Service>()
+        .candidates::<Service>(Key::Network(network))
         .filter(|it| it.spec.task.networks.iter().any(|it| it.network == network));
     let all = Vec::from_iter(joined.filter_map(|it| Member::new(state, &it.spec)));
     let mut by_second = BTreeMap::<Id, Vec<&Member<'_>>>::new();

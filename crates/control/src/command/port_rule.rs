@@ -4,8 +4,8 @@ use super::CommandError;
 use super::admission::{Verb, admit};
 use super::finding::Finding;
 use crate::draft::Draft;
-use crate::object::Service;
-use crate::restrictions::ports::{self, Limits, Number, number, port_rules};
+
+use crate::restrictions::ports::{self, Limits, Number, number, rules_of};
 
 /// Changes the parts of a rule that are `stated`, whether a service publishes its number or not. Returns notes.
 ///
@@ -17,7 +17,7 @@ pub fn change_port_rule(
     stated: &Limits,
 ) -> Result<Vec<Finding>, CommandError> {
     let mut updates = Vec::new();
-    for service in draft.all::<Service>() {
+    for service in draft.port_candidates([wanted]) {
         let allocated = service.endpoint.ports.iter();
         let automatic = allocated.filter(|port| {
             port.spec.published.is_none() && (port.port, port.spec.protocol) == wanted
@@ -50,7 +50,9 @@ pub fn change_port_rule(
         }
     }
     if updates.is_empty() {
-        let rule = port_rules(draft).remove(&wanted).map(|(limits, _)| limits);
+        let rule = rules_of(draft, &[wanted].into())
+            .remove(&wanted)
+            .map(|(limits, _)| limits);
         ports::store(draft, wanted, rule.unwrap_or_default().changed_by(stated));
     }
     let (mut next, mut notes) = (draft.clone(), Vec::new());

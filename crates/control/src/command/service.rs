@@ -283,7 +283,8 @@ fn check_ports(draft: &Draft, id: Id, spec: &ServiceSpec) -> Result<(), CommandE
     if wanted.is_empty() {
         return Ok(());
     }
-    for other in draft.all::<Service>().filter(|other| other.id != id) {
+    let others = draft.port_candidates(wanted.keys().copied()).into_iter();
+    for other in others.filter(|other| other.id != id) {
         let unshared = of_tasks(draft, other);
         for (port, protocol, mode) in published(other).chain(unshared.iter().copied()) {
             let ours = wanted.get(&(port, protocol));

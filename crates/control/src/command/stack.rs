@@ -97,7 +97,7 @@ members!(Service Network Secret Config);
 /// The objects of a kind in a stack, by name.
 #[must_use]
 pub fn stack_members<T: StackMember>(state: &State, stack: &str) -> Vec<Arc<T>> {
-    let all = state.all::<T>();
+    let all = state.stack_candidates::<T>(stack);
     let own = all.filter(|it| stack_of(it.labels()) == Some(stack));
     let mut own: Vec<_> = own.cloned().collect();
     own.sort_by(|one, other| one.name().cmp(&other.name()));

@@ -17,6 +17,7 @@ use crate::object::{
     VolumeFiles, VolumeReport, is_placed,
 };
 use crate::ownership::moves;
+use crate::state::Key;
 use crate::state::{FindError, State};
 use crate::volumes::claim::{self, ScopeLabel};
 use crate::volumes::returns::{self, give_up};
@@ -153,7 +154,7 @@ pub fn forget_volume(draft: &mut Draft, name: &str) -> bool {
 
 /// Notes that a node's copies are gone: all, or that of one volume.
 pub fn forget_contender(draft: &mut Draft, node: Id, name: Option<&str>) {
-    let all = draft.all::<Volume>().filter(|it| {
+    let all = draft.candidates::<Volume>(Key::Node(node)).filter(|it| {
         it.contender.is_some_and(|it| it.node == node) && name.is_none_or(|name| it.name == name)
     });
     for id in all.map(|it| it.id).collect::<Vec<_>>() {
@@ -164,12 +165,15 @@ pub fn forget_contender(draft: &mut Draft, node: Id, name: Option<&str>) {
 /// Makes the node that has imported a volume its owner, if a service claims it or a takeover has left it in dockerd, and no task writes it yet.
 pub fn own_imported(draft: &mut Draft, name: &str, node: Id, is_in_dockerd: bool) {
     let is_awaited = |it: &Arc<Service>| unknown_volumes(draft, it).iter().any(|it| it == name);
-    let tasks = volumes::claimants(draft).remove(name).unwrap_or_default();
+    let tasks = volumes::claimants(draft, [name])
+        .remove(name)
+        .unwrap_or_default();
     let is_written = tasks
         .iter()
         .any(|(task, claim)| claim.writes && is_placed(task));
     let is_from_swarm = is_in_dockerd && draft.named::<Volume>(name).is_none();
-    if !is_written && (is_from_swarm || draft.all::<Service>().any(is_awaited)) {
+    if !is_written && (is_from_swarm || draft.volume_candidates([name]).into_iter().any(is_awaited))
+    {
         volumes::create(draft, name, Some(node), VolumeFiles::Adopted);
     }
 }
@@ -177,7 +181,7 @@ pub fn own_imported(draft: &mut Draft, name: &str, node: Id, is_in_dockerd: bool
 /// Has the volumes of a node try their moves at once.
 pub(super) fn forget_failures(draft: &mut Draft, node: Id) {
     let owned = draft
-        .all::<Volume>()
+        .candidates::<Volume>(Key::Node(node))
         .filter(|it| it.owner == Some(node) && it.failure.is_some());
     for id in owned.map(|it| it.id).collect::<Vec<_>>() {
         draft.change(id, |it: &mut Volume| it.failure = None);
@@ -321,7 +325,9 @@ pub fn report_volume(draft: &mut Draft, node: Id, report: &VolumeReport) {
 
 /// Refuses the removal of a node that has data, or tasks that may still write.
 pub(super) fn check_removal(state: &State, node: Id) -> Result<(), VolumeRefusal> {
-    let volumes = state.all::<Volume>().filter(|it| it.concerns(node));
+    let volumes = state
+        .candidates::<Volume>(Key::Node(node))
+        .filter(|it| it.concerns(node));
     let names: Vec<_> = volumes.map(|it| it.name.clone()).collect();
     if names.is_empty() {
         return Ok(());

@@ -1,6 +1,7 @@
 //! All decisions together, with agents that follow their assignments.
 
 mod hiccups;
+mod index;
 mod scale;
 mod upkeep;
 mod volumes;

@@ -66,6 +66,11 @@ impl Task {
         self.desired <= TaskState::Running
     }
 
+    /// Whether it runs, and is to go on.
+    pub(crate) fn is_serving(&self) -> bool {
+        self.status.state == TaskState::Running && self.is_wanted()
+    }
+
     /// Whether it is on a network, and is to stay there.
     pub(crate) fn uses(&self, network: Id) -> bool {
         self.is_wanted()

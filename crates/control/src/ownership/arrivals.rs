@@ -10,7 +10,7 @@ use model::spec::RestartCondition;
 use super::moves;
 use crate::draft::Draft;
 use crate::object::{Arrival, MoveState, Service, Task, TaskState, Volume};
-use crate::state::State;
+use crate::state::{Key, State};
 use crate::time::Time;
 
 /// Most time for which tasks have to run on the new owner. The monitor period of their updates may be shorter.
@@ -23,7 +23,7 @@ pub(super) fn decide(draft: &mut Draft) -> Option<Time> {
     let mut due = None;
     // Volumes that have moved together have the move's identifier as their copy.
     let mut groups = BTreeMap::<_, (Arrival, Vec<_>)>::new();
-    for volume in draft.all::<Volume>() {
+    for volume in draft.candidates::<Volume>(Key::Unsettled) {
         if let Some(arrival) = volume.arrival {
             let (_, group) = groups.entry(volume.copy).or_insert((arrival, Vec::new()));
             group.push(volume.clone());

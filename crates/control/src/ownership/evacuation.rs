@@ -1,5 +1,6 @@
 //! Moves that no command has named: off a drained owner, or off one that a writer's constraints exclude.
 
+use std::collections::BTreeSet;
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use model::Id;
 use model::spec::Availability;
 
-use super::{all, moves};
+use super::moves;
 use crate::constraint::meets;
 use crate::draft::Draft;
 use crate::object::{Node, NodeState, Service, Task, Volume, is_wanted};
@@ -22,10 +23,14 @@ const RETRY: Duration = Duration::from_secs(60);
 const MAX_DOUBLINGS: u32 = 6;
 const NO_NODE: &str = "not moved: no suitable node";
 
-/// Begins the moves that are due; returns the time of the next attempt.
-pub(super) fn decide(draft: &mut Draft) -> Option<Time> {
-    let ids: Vec<_> = all(draft).iter().map(|it| it.id).collect();
-    ids.into_iter().filter_map(|it| evacuate(draft, it)).min()
+/// Begins the moves that are due; returns the time of the next attempt. Of the `volumes`, those remain that have to leave.
+pub(super) fn decide(draft: &mut Draft, volumes: &mut BTreeSet<Id>) -> Option<Time> {
+    volumes.retain(|id| {
+        draft
+            .get::<Volume>(*id)
+            .is_some_and(|volume| draft.has_to_leave(volume))
+    });
+    volumes.iter().filter_map(|id| evacuate(draft, *id)).min()
 }
 
 fn evacuate(draft: &mut Draft, id: Id) -> Option<Time> {

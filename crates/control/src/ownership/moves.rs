@@ -15,7 +15,7 @@ use std::time::Duration;
 use model::Id;
 use model::spec::{Availability, Mode, Process};
 
-use super::all;
+use super::unsettled;
 use crate::draft::Draft;
 use crate::new_tasks::NewTasks;
 use crate::object::{
@@ -24,7 +24,7 @@ use crate::object::{
 };
 use crate::replacement::is_outdated;
 use crate::scheduler::node_for_all;
-use crate::state::State;
+use crate::state::{Key, State};
 use crate::template::Facts;
 use crate::time::Time;
 use crate::volumes::{claim, claimants};
@@ -41,7 +41,7 @@ pub(super) type Pauses = BTreeMap<Id, Time>;
 /// Takes the steps that are possible; returns the end of the next pause.
 pub(super) fn decide(draft: &mut Draft, pauses: &mut Pauses) -> Option<Time> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
-    for volume in draft.all::<Volume>() {
+    for volume in draft.candidates::<Volume>(Key::Unsettled) {
         if let Some(moving) = &volume.moving {
             let group = groups.entry((moving.id, moving.to)).or_default();
             group.push(volume.clone());
@@ -187,7 +187,7 @@ pub(super) fn replace(draft: &mut Draft, tasks: &[Arc<Task>]) {
 
 /// Ends a move without a change of owners: for the reason of a failure, or on a command.
 pub(crate) fn end(draft: &mut Draft, id: Id, reason: Option<&str>) {
-    for volume in all(draft) {
+    for volume in unsettled(draft) {
         if let Some(moving) = volume.moving.as_ref().filter(|it| it.id == id) {
             let target = reason.map(|_| moving.to);
             let (to, reason) = (draft.node_name(moving.to), reason.unwrap_or("cancelled"));
@@ -233,10 +233,10 @@ pub(super) fn fail(draft: &mut Draft, volume: Id, target: Option<Id>, reason: St
 
 /// A volume with all that share a task with it, or with one of those.
 pub(crate) fn group(state: &State, volume: &Arc<Volume>) -> Vec<Arc<Volume>> {
-    let claimants = claimants(state);
     let mut group = vec![volume.clone()];
     let mut next = 0;
     while let Some(member) = group.get(next).cloned() {
+        let claimants = claimants(state, [member.name.as_str()]);
         let tasks = claimants.get(&member.name).into_iter().flatten();
         let tasks = tasks.filter(|(it, _)| is_wanted(it));
         let of_tasks = tasks.map(|(it, _)| claim::claims(state, it));
@@ -269,7 +269,7 @@ pub(crate) fn target(
     // A task that is on the target already takes no more room there.
     tasks.retain(|it| !it.node.is_some_and(&is_allowed));
     let mut arriving = BTreeMap::new();
-    for volume in state.all::<Volume>() {
+    for volume in state.candidates::<Volume>(Key::Unsettled) {
         if let Some(moving) = &volume.moving {
             let tasks = successors(state, std::slice::from_ref(volume)).into_iter();
             arriving.extend(tasks.map(|it| (it.id, (moving.to, it))));
@@ -286,7 +286,10 @@ pub(crate) fn target(
 /// The tasks that are to run with these volumes, as the present specs of their services would have them.
 pub(super) fn successors(state: &State, group: &[Arc<Volume>]) -> Vec<Task> {
     let is_member = |claim: &claim::Claim| group.iter().any(|it| it.name == claim.name);
-    let services = state.all::<Service>().filter(|it| claim::has_any(it));
+    let services = state.volume_candidates(group.iter().map(|volume| volume.name.as_str()));
+    let services = services
+        .into_iter()
+        .filter(|service| claim::has_any(service));
     let mut all = Vec::new();
     for service in services {
         let mut tasks: Vec<_> = state

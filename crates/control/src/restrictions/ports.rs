@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use model::spec::{PublishSpec, ServiceSpec};
 use model::steering::Rate;
@@ -133,10 +134,34 @@ fn own_ports(service: Option<&Service>) -> BTreeMap<Key, &PublishSpec> {
 
 /// All rules of the cluster, each with the service that publishes its number.
 #[must_use]
-pub fn port_rules(state: &State) -> BTreeMap<Number, (Limits, Option<&Service>)> {
+pub fn port_rules(state: &State) -> Rules<'_> {
+    collect_rules(state, state.all().collect(), state.all().collect())
+}
+
+type Rules<'a> = BTreeMap<Number, (Limits, Option<&'a Service>)>;
+
+/// The rules of these numbers.
+pub(crate) fn rules_of<'a>(state: &'a State, numbers: &BTreeSet<Number>) -> Rules<'a> {
+    let idle = numbers
+        .iter()
+        .filter_map(|number| state.named(&name(*number)));
+    let mut rules = collect_rules(
+        state,
+        idle.collect(),
+        state.port_candidates(numbers.iter().copied()),
+    );
+    rules.retain(|number, _| numbers.contains(number));
+    rules
+}
+
+fn collect_rules<'a>(
+    state: &State,
+    idle: Vec<&Arc<PortRule>>,
+    services: Vec<&'a Arc<Service>>,
+) -> Rules<'a> {
     let earlier =
         format9::port_rules(state).filter_map(|port| Some((number(port)?, Limits::of(port))));
-    let idle = state.all::<PortRule>().map(|rule| {
+    let idle = idle.into_iter().map(|rule| {
         let (from, rate, addresses) = (rule.from.clone(), rule.rate, rule.addresses.clone());
         (
             (rule.port, rule.protocol),
@@ -149,7 +174,7 @@ pub fn port_rules(state: &State) -> BTreeMap<Number, (Limits, Option<&Service>)>
     });
     let idle = earlier.chain(idle);
     let mut rules = BTreeMap::from_iter(idle.map(|(number, limits)| (number, (limits, None))));
-    for service in state.all::<Service>() {
+    for service in services {
         for port in &service.spec.endpoint.ports {
             let Some((number, limits)) = number(port).zip(Some(Limits::of(port))) else {
                 continue;
@@ -173,13 +198,12 @@ fn settle(
     decide: impl Fn(Option<Limits>, Limits) -> Limits,
 ) {
     let own = own_ports(present);
-    let is_new = |port: &PublishSpec| port.published.is_some() && !own.contains_key(&key(port));
-    let has_new = spec.endpoint.ports.iter().any(is_new);
-    let rules = if has_new {
-        port_rules(state)
-    } else {
-        BTreeMap::new()
-    };
+    let new = spec
+        .endpoint
+        .ports
+        .iter()
+        .filter(|port| !own.contains_key(&key(port)));
+    let rules = rules_of(state, &new.filter_map(number).collect());
     let labels = |spec: &ServiceSpec| {
         [ServiceSpec::PORTS_FROM, ServiceSpec::RATE]
             .map(|name| spec.any_label(name).map(str::to_owned))

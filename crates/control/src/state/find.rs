@@ -60,6 +60,18 @@ impl State {
         object.ok_or(FindError::NotFound { kind, text })
     }
 
+    /// The objects whose name begins with a text, whatever its case.
+    pub fn with_name_prefix<T: Stored + 'static>(
+        &self,
+        prefix: &str,
+    ) -> impl Iterator<Item = &Arc<T>> + use<'_, T> {
+        let (kind, prefix) = super::name_key(T::KIND, prefix);
+        let names = self.names.range((kind, prefix.clone())..);
+        let names = names
+            .take_while(move |((other, name), _)| *other == kind && name.starts_with(&*prefix));
+        names.filter_map(|(_, id)| self.get(*id))
+    }
+
     fn with_hostname<T: Stored>(&self, text: &str) -> Vec<&Arc<T>> {
         if T::KIND != Kind::Node {
             return Vec::new();
@@ -69,7 +81,9 @@ impl State {
         called.filter_map(|node| self.get(node.id)).collect()
     }
 
-    fn beginning_with<T: Stored>(&self, text: &str) -> Vec<&Arc<T>> {
+    /// The objects whose identifier begins with a text; none for an empty text.
+    #[must_use]
+    pub fn beginning_with<T: Stored>(&self, text: &str) -> Vec<&Arc<T>> {
         let Ok(first) = format!("{text:0<25}").parse::<Id>() else {
             return Vec::new();
         };

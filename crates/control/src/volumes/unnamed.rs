@@ -10,7 +10,7 @@ use model::spec::{Mode, ServiceSpec, Source, TaskSpec, unnamed_volume};
 use super::claim::{ScopeLabel, mounts};
 use crate::draft::Draft;
 use crate::object::{RemovedService, Service, Task, TaskState, UnnamedVolumes, Volume};
-use crate::state::State;
+use crate::state::{Key, State};
 
 /// Most paths of one service, and the longest one.
 const MAX_PATHS: usize = 256;
@@ -140,7 +140,7 @@ pub(crate) fn left_for<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a U
         return None;
     }
     let removed = state
-        .all::<Volume>()
+        .candidates::<Volume>(Key::Service(spec.name.as_str()))
         .filter_map(|volume| volume.left_by.as_ref());
     let namesakes = removed
         .filter(|removed| removed.name == spec.name.as_str() && !removed.volumes.paths.is_empty());

@@ -1,6 +1,7 @@
 //! Which services name a volume, and which volumes they join.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use model::Id;
 use model::spec::Mode;
@@ -8,40 +9,16 @@ use model::spec::Mode;
 use super::claim::{self, Claim, DataMount, data_mounts};
 use super::unnamed;
 use crate::object::{Node, Service, Slot, StackHistory, Volume};
-use crate::state::State;
+use crate::state::{Key, State};
 
 /// The services that keep data in volumes, or would at another scale or after a rollback.
-#[derive(Debug, Default)]
-pub struct VolumeUsers<'a> {
-    by_name: BTreeMap<String, Vec<&'a Service>>,
-    by_template: Vec<(DataMount<'a>, &'a Service)>,
-    /// Services without tasks, whose replicas may have left unnamed volumes.
-    stopped: Vec<&'a Service>,
-}
+#[derive(Debug)]
+pub struct VolumeUsers<'a>(&'a State);
 
 impl<'a> VolumeUsers<'a> {
     #[must_use]
-    pub fn of(state: &'a State) -> Self {
-        let mut users = Self::default();
-        for service in state.all::<Service>() {
-            let specs = [&service.spec]
-                .into_iter()
-                .chain(service.previous.as_deref());
-            let mounts = specs.flat_map(|it| claim::named_mounts(&it.task));
-            if service.spec.mode == (Mode::Replicated { replicas: 0 }) {
-                users.stopped.push(service);
-            }
-            let (templates, plain): (Vec<_>, Vec<_>) =
-                mounts.partition(|it| it.name.contains("{{"));
-            users
-                .by_template
-                .extend(templates.into_iter().map(|it| (it, &**service)));
-            let names = plain.iter().map(|it| it.name.to_owned());
-            for name in names.chain(unnamed::all(service)) {
-                users.by_name.entry(name).or_default().push(service);
-            }
-        }
-        users
+    pub const fn of(state: &'a State) -> Self {
+        Self(state)
     }
 
     /// The nodes of the tasks that have a volume with this name, if each node has its own: no service claims it.
@@ -52,7 +29,8 @@ impl<'a> VolumeUsers<'a> {
             return BTreeSet::new();
         }
         let services = state
-            .all::<Service>()
+            .volume_candidates([volume])
+            .into_iter()
             .filter(|it| data_mounts(&it.spec.task).any(|it| it.name == volume));
         let tasks = services.flat_map(|it| state.tasks_of(it.id));
         tasks
@@ -64,21 +42,33 @@ impl<'a> VolumeUsers<'a> {
     /// The names of those that name a volume.
     #[must_use]
     pub fn naming(&self, volume: &str) -> Vec<String> {
-        let templated = self
-            .by_template
-            .iter()
-            .filter(|(it, service)| may_name(it, service, volume));
+        let names_it = |service: &&Arc<Service>| {
+            let specs = [&service.spec]
+                .into_iter()
+                .chain(service.previous.as_deref());
+            let mut mounts = specs.flat_map(|spec| claim::named_mounts(&spec.task));
+            mounts.any(|mount| {
+                if mount.name.contains("{{") {
+                    may_name(&mount, service, volume)
+                } else {
+                    mount.name == volume
+                }
+            }) || unnamed::all(service).any(|name| name == volume)
+        };
+        // The replicas of a service without tasks may have left unnamed volumes, whose names begin with the service's.
+        let stopped = volume
+            .match_indices('_')
+            .filter_map(|(end, _)| self.0.named::<Service>(&volume[..end]));
+        let stopped = stopped.filter(|service| {
+            service.spec.mode == (Mode::Replicated { replicas: 0 })
+                && unnamed::may_have(service, volume)
+        });
         let all = self
-            .by_name
-            .get(volume)
+            .0
+            .volume_candidates([volume])
             .into_iter()
-            .flatten()
-            .chain(templated.map(|(_, it)| it))
-            .chain(
-                self.stopped
-                    .iter()
-                    .filter(|it| unnamed::may_have(it, volume)),
-            );
+            .filter(names_it)
+            .chain(stopped);
         Vec::from_iter(BTreeSet::from_iter(all.map(|it| it.spec.name.to_string())))
     }
 }
@@ -124,20 +114,26 @@ pub(crate) fn joined_by(service: &Service) -> Option<Vec<String>> {
 
 /// The owners of the volumes that some service, also one that a deploy has yet to create, joins with these.
 pub(crate) fn neighbours(state: &State, claims: &[Claim]) -> Vec<Id> {
-    let of_stacks = state
-        .all::<StackHistory>()
-        .flat_map(|it| it.volume_groups.clone());
-    let mut groups: Vec<_> = state
-        .all::<Service>()
-        .filter_map(|it| joined_by(it))
-        .chain(of_stacks)
-        .collect();
-    let mut names: Vec<_> = claims.iter().map(|it| it.name.clone()).collect();
-    while let Some(index) = groups
-        .iter()
-        .position(|group| group.iter().any(|it| names.contains(it)))
-    {
-        names.extend(groups.swap_remove(index));
+    let mut names = Vec::from_iter(claims.iter().map(|claim| claim.name.clone()));
+    let mut next = 0;
+    while let Some(name) = names.get(next).cloned() {
+        let of_services = state
+            .volume_candidates([name.as_str()])
+            .into_iter()
+            .filter_map(|service| joined_by(service));
+        let of_stacks = state
+            .candidates::<StackHistory>(Key::Volume(&name))
+            .flat_map(|history| history.volume_groups.clone());
+        for other in of_services
+            .chain(of_stacks)
+            .filter(|group| group.contains(&name))
+            .flatten()
+        {
+            if !names.contains(&other) {
+                names.push(other);
+            }
+        }
+        next += 1;
     }
     let owners = names
         .iter()

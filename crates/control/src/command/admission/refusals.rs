@@ -10,7 +10,7 @@ use super::{Request, Verb};
 use crate::command::finding::{Code, Finding};
 use crate::command::labels::prefixed_restrictions;
 use crate::command::volume::{common_data, new_obstacles, rivals};
-use crate::object::{LeftTies, Node, Service, Slot, Volume, stack_of};
+use crate::object::{LeftTies, Service, Slot, Volume, stack_of};
 use crate::state::State;
 use crate::volumes::claim::{self, ScopeLabel, data_mounts, is_single, mounts};
 use crate::volumes::ties::{binds, follows_reports, holding};
@@ -154,11 +154,11 @@ fn left_directory(state: &State, proposal: &Proposal) -> Option<Finding> {
     let is_free = follows_reports(spec)
         && !spec.is_pinned()
         && holding(&proposal.ties, spec).next().is_none();
-    if proposal.present.is_some() || !is_free || state.all::<Node>().count() < 2 {
+    if proposal.present.is_some() || !is_free || state.tables.nodes.len() < 2 {
         return None;
     }
     let mut left = state
-        .all::<LeftTies>()
+        .stack_candidates::<LeftTies>(stack)
         .filter(|left| left.stack.as_deref() == Some(stack));
     left.find_map(|left| {
         let tie = left.ties.iter().find(|tie| tie.has_files && writes(spec, &tie.source))?;
@@ -226,10 +226,10 @@ fn second_writers(state: &State, proposal: &Proposal, verb: &Verb<'_>) -> Vec<Fi
     let listed = verb
         .files()
         .map(|files| BTreeSet::from_iter(files.iter().map(|listed| &listed.name)));
-    for other in state
-        .all::<Service>()
-        .filter(|other| is_member(other) && other.spec.name != *name)
-    {
+    let members = stack
+        .into_iter()
+        .flat_map(|stack| state.stack_candidates::<Service>(stack));
+    for other in members.filter(|other| is_member(other) && other.spec.name != *name) {
         let old = &other.spec.name;
         let data = || common_data(state, spec, other);
         refusals.extend(match &listed {

@@ -5,7 +5,7 @@ use model::spec::{Mode, ServiceSpec, UpdateOrder};
 
 use crate::command::{BadAddress, CommandError};
 use crate::object::{Network, Service};
-use crate::state::State;
+use crate::state::{Key, State};
 
 pub(super) fn check(state: &State, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
     let addresses = spec.task.fixed_addresses();
@@ -66,7 +66,8 @@ pub(super) fn check(state: &State, id: Id, spec: &ServiceSpec) -> Result<(), Com
                     .iter()
                     .any(|it| (it.network, it.address) == (network.id, address))
         };
-        if let Some(other) = state.all::<Service>().find(|it| is_holder(it)) {
+        let members = state.with_tasks(&[Key::Network(network.id)]);
+        if let Some(other) = members.into_iter().find(|it| is_holder(it)) {
             let service = other.spec.name.to_string();
             return Err(BadAddress::Taken { address, service }.into());
         }

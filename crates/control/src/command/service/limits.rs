@@ -9,10 +9,8 @@ use model::spec::ServiceSpec;
 use crate::command::CommandError;
 use crate::encoded::size;
 use crate::object::Service;
-use crate::state::State;
-
-/// The name of a quantity, its maximum, and its value for a spec in a cluster of so many nodes.
-type Limit = (&'static str, u64, fn(&ServiceSpec, u64) -> u64);
+use crate::quotas::{AUTOMATIC_RANGE, Limit, OF_CLUSTER, ports};
+use crate::state::{State, Sum};
 
 const AUTOMATIC_PORTS: u64 = 2768;
 
@@ -41,51 +39,23 @@ const OF_SERVICE: [Limit; 6] = [
     ),
 ];
 
-/// Sums that the eBPF maps of every node hold with both address families, and with room for updates.
-const OF_CLUSTER: [Limit; 4] = [
-    ("published ports", 100_000, |it, _| ports(it)),
-    ("prefixes in `from` of published ports", 200_000, |it, _| {
-        let ports = it.endpoint.ports.iter();
-        ports
-            .map(|port| it.clients(port).iter().count() as u64)
-            .sum()
-    }),
-    (
-        "addresses of tasks and services on networks",
-        100_000,
-        |it, nodes| {
-            let networks = it.task.networks.len() as u64;
-            let each = networks + u64::from(!it.endpoint.ports.is_empty());
-            let tasks = it.mode.tasks_at_a_time(nodes);
-            tasks.saturating_mul(each).saturating_add(networks)
-        },
-    ),
-    (
-        "backends (tasks times their networks and target ports)",
-        200_000,
-        |it, nodes| {
-            let each = it.task.networks.len() as u64 + targets(it);
-            it.mode.tasks_at_a_time(nodes).saturating_mul(each)
-        },
-    ),
-];
-
 pub(super) fn check(state: &State, id: Id, spec: &ServiceSpec) -> Result<(), CommandError> {
     let nodes = state.tables.nodes.len() as u64;
     let before = state.get::<Service>(id);
-    let of_service = OF_SERVICE.iter().map(|it| (it, false));
-    for (&(what, limit, measure), is_sum) in
-        of_service.chain(OF_CLUSTER.iter().map(|it| (it, true)))
-    {
+    let of_service = OF_SERVICE.iter().map(|limit| (limit, None));
+    let of_cluster = OF_CLUSTER.iter().zip((0..).map(Some));
+    for (&(what, limit, measure), quota) in of_service.chain(of_cluster) {
         let mut wanted = measure(spec, nodes);
-        if wanted <= before.map_or(0, |it| measure(&it.spec, nodes)) {
+        let had = before.map_or(0, |before| measure(&before.spec, nodes));
+        if wanted <= had {
             continue;
         }
         let mut owner = "a service";
-        if is_sum {
-            let others = state.all::<Service>().filter(|it| it.id != id);
-            let others = others.map(|it| measure(&it.spec, nodes));
-            (owner, wanted) = ("a cluster", others.fold(wanted, u64::saturating_add));
+        if let Some(quota) = quota {
+            (owner, wanted) = (
+                "a cluster",
+                state.quota_use(quota).saturating_add(wanted - had),
+            );
         }
         if wanted > limit {
             return Err(CommandError::Limit {
@@ -114,6 +84,14 @@ fn check_automatic_ports(state: &State, id: Id, spec: &ServiceSpec) -> Result<()
         {
             continue;
         }
+        // The sum counts a number once for each service that states it, so it is an upper bound.
+        if state
+            .sum(Sum::AutomaticRange(protocol))
+            .saturating_add(ports(spec))
+            <= AUTOMATIC_PORTS
+        {
+            continue;
+        }
         let (mut chosen, mut stated) = (0, BTreeSet::new());
         let others = state.all::<Service>().filter(|other| other.id != id);
         for spec in others.map(|other| &other.spec).chain([spec]) {
@@ -122,7 +100,7 @@ fn check_automatic_ports(state: &State, id: Id, spec: &ServiceSpec) -> Result<()
             let ports = ports.filter(|port| port.protocol == protocol);
             stated.extend(ports.filter_map(|port| Some(port.published?.get())));
         }
-        let wanted = (chosen + stated.range(30_000..=32_767).count()) as u64;
+        let wanted = (chosen + stated.range(AUTOMATIC_RANGE).count()) as u64;
         if wanted > AUTOMATIC_PORTS {
             return Err(CommandError::Limit {
                 owner: "a cluster",
@@ -138,20 +116,6 @@ fn check_automatic_ports(state: &State, id: Id, spec: &ServiceSpec) -> Result<()
 fn aliases(spec: &ServiceSpec) -> u64 {
     let networks = spec.task.networks.iter();
     networks.map(|it| it.aliases.len() as u64).sum()
-}
-
-fn ports(spec: &ServiceSpec) -> u64 {
-    spec.endpoint.ports.len() as u64
-}
-
-/// Number of different target ports.
-fn targets(spec: &ServiceSpec) -> u64 {
-    if ports(spec) < 2 {
-        return ports(spec);
-    }
-    let ports = spec.endpoint.ports.iter();
-    let targets: BTreeSet<_> = ports.map(|it| (it.target, it.protocol)).collect();
-    targets.len() as u64
 }
 
 /// Approximate memory of a task on a manager: each task has a copy of its spec and of the service's ports.

@@ -14,7 +14,7 @@ use crate::command::{CommandError, create_config, create_secret, remove_config, 
 use crate::draft::Draft;
 use crate::object::{Config, Revision, Secret, Service, UpdateState};
 use crate::releases::verdict::is_live;
-use crate::state::State;
+use crate::state::{Key, State};
 
 /// The label of a later version of a secret or config, with the name of the first one.
 pub const VERSION_LABEL: &str = "netd.version-of";
@@ -100,9 +100,14 @@ impl Transition<'_> {
     /// An object of another stack, or of none. It keeps its content when that stack gives it another one.
     fn external<T: Data>(&mut self, name: &str) -> Option<Arc<T>> {
         let object = self.draft.named::<T>(name).cloned()?;
+        let later = self
+            .draft
+            .candidates::<T>(Key::Label(VERSION_LABEL, object.plain_name()));
         let versions = self
             .draft
-            .all::<T>()
+            .named::<T>(object.plain_name())
+            .into_iter()
+            .chain(later)
             .filter(|it| it.plain_name() == object.plain_name());
         let newest = versions.max_by_key(|it| it.meta().created)?;
         if let Some(newest) = newest.name().filter(|it| *it != name) {

@@ -15,7 +15,7 @@ use crate::command::{
 };
 use crate::object::{Network, Service, Task};
 use crate::restrictions::take_lifted_list;
-use crate::state::State;
+use crate::state::{Key, State};
 
 impl Transition<'_> {
     /// Brings about a network of the wanted revision, and returns its identifier in the cluster.
@@ -171,7 +171,11 @@ impl Transition<'_> {
         };
         if let [Some(old), new] = &lists
             && let Some(rules) = added(new.as_deref().unwrap_or_default(), old)
-            && (new.is_some() || self.draft.all::<Service>().any(|it| has_own_list(&it.spec)))
+            && (new.is_some()
+                || self
+                    .draft
+                    .candidates::<Service>(Key::Network(now.id))
+                    .any(|it| has_own_list(&it.spec)))
         {
             self.warn(format!(
                 "the list of network {name} no longer admits these clients: {rules}"
@@ -252,7 +256,7 @@ pub(super) fn used_by(services: &[ServiceSpec]) -> BTreeSet<Id> {
 
 fn has_tasks(state: &State, network: Id) -> bool {
     let mut tasks = state
-        .all::<Task>()
+        .candidates::<Task>(Key::Network(network))
         .filter(|it| !it.status.state.has_ended());
     tasks.any(|task| task.attachments.iter().any(|it| it.network == network))
 }

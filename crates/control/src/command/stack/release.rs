@@ -9,8 +9,7 @@ use model::spec::ServiceSpec;
 use super::{DeployStep, MAX_BYTES, StackMember, Transition, history, network, stack_members};
 use crate::draft::Draft;
 use crate::object::{
-    Meta, Network, Outcome, Release, Revision, SavedRevision, Service, StackHistory,
-    UnnamedVolumes, stack_of,
+    Meta, Network, Outcome, Release, Revision, SavedRevision, Service, StackHistory, UnnamedVolumes,
 };
 use crate::releases::verdict::{self, Verdict, is_done};
 use crate::state::State;
@@ -234,11 +233,11 @@ fn snapshot(state: &State, stack: &str) -> Revision {
     };
     let completed = members.iter().filter(|service| is_done(state, service));
     let services = Vec::from_iter(members.iter().map(|service| service.spec.clone()));
-    let used = network::used_by(&services);
-    let networks = state.all::<Network>();
-    let networks = networks.filter(|network| {
-        stack_of(&network.spec.labels) == Some(stack) || used.contains(&network.id)
-    });
+    let mut ids = network::used_by(&services);
+    let own = stack_members::<Network>(state, stack);
+
+    ids.extend(own.iter().map(|network| network.id));
+    let networks = ids.into_iter().filter_map(|id| state.get::<Network>(id));
     Revision {
         networks: networks.map(|network| Network::clone(network)).collect(),
         secrets: copies(state, stack),

@@ -221,7 +221,8 @@ pub(super) fn open_numbers(state: &State, spec: &ServiceSpec) -> Vec<(usize, Sou
         return Vec::new();
     }
     let others = state
-        .all::<Service>()
+        .port_candidates(ports(spec))
+        .into_iter()
         .map(|other| &other.spec)
         .filter(|other| {
             other.name != spec.name

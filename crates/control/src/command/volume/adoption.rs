@@ -65,8 +65,8 @@ pub(in crate::command) fn adopt_volumes(
     let Some(service) = service.cloned() else {
         return Ok(());
     };
-    let claimants = volumes::claimants(draft);
     let mut names = unknown_volumes(draft, &service);
+    let claimants = volumes::claimants(draft, names.iter().map(String::as_str));
     // Copies with data decide first.
     names.sort_by_key(|it| {
         copies

@@ -291,7 +291,11 @@ fn of_readers(
         .iter()
         .filter(|it| it.writes && !it.is_device && !had.contains(it))
     {
-        let others = state.all::<Service>().map(|it| &it.spec).chain(together);
+        let others = state
+            .volume_candidates([claim.name.as_str()])
+            .into_iter()
+            .map(|it| &it.spec)
+            .chain(together);
         let readers = others.filter(|it| {
             it.name != service.spec.name
                 && data_mounts(&it.task).any(|mount| {

@@ -8,7 +8,7 @@ use model::spec::{Labels, MAX_REPLICAS, Mount, ServiceSpec, Source};
 use crate::constraint::meets;
 use crate::object::{Node, Service, Slot, Volume};
 use crate::releases::verdict::{is_live, last_run};
-use crate::state::State;
+use crate::state::{Key, State};
 use crate::volumes::claim::{
     self, ScopeLabel, data_mounts, device_of, is_shared_device, mounts, written_paths,
 };
@@ -101,12 +101,15 @@ pub(in crate::command) fn rivals<'a>(
     let before = state.named::<Service>(spec.name.as_str());
     let new = &all_written(&state.service_with(spec))
         - &before.map(|before| all_written(before)).unwrap_or_default();
-    let others = (!new.is_empty())
-        .then(|| state.all::<Service>())
+    let mut others = state.volume_candidates(new.iter().map(String::as_str));
+    if new.iter().any(|name| name.starts_with(ON_DEVICE)) {
+        others.extend(state.candidates::<Service>(Key::Device));
+        others.sort_by_key(|other| other.id);
+        others.dedup_by_key(|other| other.id);
+    }
+    let others = others
         .into_iter()
-        .flatten();
-    let others =
-        others.filter(move |other| other.spec.name != spec.name && is_writing(state, other));
+        .filter(move |other| other.spec.name != spec.name && is_writing(state, other));
     others.filter_map(move |other| {
         let is_owned = |volume: &str| match state.named::<Volume>(volume) {
             Some(record) => record.owner.is_some(),
