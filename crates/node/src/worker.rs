@@ -24,7 +24,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use control::{Assignment, Difference, Object, Service, Slot, Task, TaskState, TaskStatus};
+use control::{
+    Assignment, Difference, Object, Service, Slot, Stored as _, Task, TaskState, TaskStatus,
+};
 use dataplane::Namespace;
 use model::{EndpointMode, Id};
 use runtime::{Executor, Volumes};
@@ -96,6 +98,7 @@ pub struct Worker {
     statuses: mpsc::Sender<(Id, TaskStatus)>,
     said: mpsc::Sender<(Id, TaskStatus)>,
     part: watch::Sender<NodePart>,
+    builder: part::Builder,
 }
 
 /// A task that is alive, or whose end the manager has not noted yet.
@@ -134,6 +137,7 @@ impl Worker {
             statuses,
             said,
             part,
+            builder: part::Builder::default(),
         };
         tokio::spawn(worker.run(assignments, sessions, heard));
         Ok(parts)
@@ -175,7 +179,7 @@ impl Worker {
                 Ok(()) = shutdown.changed() => self.shut_down().await,
                 Some((task, status)) = heard.recv() => {
                     self.note(task, status).await;
-                    // The part costs as much as the node has tasks.
+                    // Each update of the part visits all tasks of the node.
                     while let Ok((task, status)) = heard.try_recv() {
                         self.note(task, status).await;
                     }
@@ -423,17 +427,15 @@ impl Worker {
         let _ = self.said.send((task, status)).await;
     }
 
-    fn publish(&self) {
+    fn publish(&mut self) {
+        let assignment = self.with_delays();
         let state = |task| {
             let known = self.tasks.get(&task);
             known.map_or(TaskState::New, |known| known.status.state)
         };
-        let part = part(&self.with_delays(), state, &self.host.instance);
-        self.part.send_if_modified(|now| {
-            let is_changed = *now != part;
-            *now = part;
-            is_changed
-        });
+        let (builder, instance) = (&mut self.builder, &self.host.instance);
+        self.part
+            .send_if_modified(|part| builder.update(part, &assignment, state, instance));
     }
 
     /// The assignment in which delayed tasks are still wanted: the data plane gives them new connections. A removed
@@ -441,7 +443,9 @@ impl Worker {
     /// other services at once, unless another program is taking them over: then its connections last as long as its tasks.
     fn with_delays(&self) -> Arc<Assignment> {
         let mut assignment = self.assignment.clone();
-        for service in self.host.assigned.get().all::<Service>() {
+        let assigned = self.host.assigned.get();
+        let kept = assigned.changes_since(&self.assignment);
+        for service in kept.filter_map(|(_, kept)| Service::unwrap(kept?)) {
             if self.assignment.get::<Service>(service.id).is_none() {
                 let mut removed = Service::clone(service);
                 let mut others = self.assignment.all::<Service>();

@@ -1,11 +1,13 @@
 //! Measurements of this node and its tasks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 use std::time::SystemTime;
 
 use api::{MapUsage, NodeMetrics, OTHER, OUTSIDE, RaftMetrics, TaskUsage, TrafficRow};
 use control::{Service, TaskState, stack_of};
 use membership::Membership;
+use model::{BackendId, ServiceName};
 use node::images::blocking;
 use node::spec::timestamp;
 use topology::Topology;
@@ -24,16 +26,16 @@ pub(crate) async fn node(agent: &Handle) -> Result<NodeMetrics, Refusal> {
         agent.state.borrow().topology.clone(),
         loads.unwrap_or_default(),
     );
-    let services = topology.iter().flat_map(|it| &it.services);
-    let connections = services.filter_map(|(name, service)| {
-        let backends = service.frontends.iter().flat_map(|it| &it.backends);
-        let used = backends.filter(|it| loads.get(&it.get()).is_some_and(|it| it.total > 0));
-        let open = used
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .map(|it| loads[&it.get()].active);
-        Some((name.to_string(), open.reduce(u64::saturating_add)?))
-    });
+    let mut connections = BTreeMap::<String, u64>::new();
+    for (number, load) in loads.iter().filter(|(_, load)| load.total > 0) {
+        let backend = topology
+            .as_ref()
+            .and_then(|topology| topology.backends.get(&BackendId(NonZeroU32::new(*number)?)));
+        if let Some(backend) = backend {
+            let open = connections.entry(backend.service.to_string()).or_default();
+            *open = open.saturating_add(load.active);
+        }
+    }
     let map = |it: dataplane::MapUsage| MapUsage {
         name: it.name.to_owned(),
         entries: it.used,
@@ -57,7 +59,7 @@ pub(crate) async fn node(agent: &Handle) -> Result<NodeMetrics, Refusal> {
             .into_iter()
             .map(map)
             .collect(),
-        connections: connections.collect(),
+        connections: connections.into_iter().collect(),
         traffic: both
             .map(|(topology, rows)| present(topology, rows))
             .unwrap_or_default(),
@@ -105,15 +107,6 @@ pub(crate) async fn tasks(
 
 /// Leaves out the rows of clients that have gone, and adds up those of all addresses outside.
 fn present(topology: &Topology, mut rows: Vec<TrafficRow>) -> Vec<TrafficRow> {
-    if rows.is_empty() {
-        return rows;
-    }
-    let endpoints = topology
-        .endpoints
-        .iter()
-        .map(|(_, it)| it.identity.to_string());
-    let names = endpoints.chain(topology.services.keys().map(topology::service_identity));
-    let names: BTreeSet<_> = names.chain([OUTSIDE, OTHER].map(str::to_owned)).collect();
     for row in rows
         .iter_mut()
         .filter(|it| it.server.parse::<std::net::IpAddr>().is_ok())
@@ -121,8 +114,43 @@ fn present(topology: &Topology, mut rows: Vec<TrafficRow>) -> Vec<TrafficRow> {
         OUTSIDE.clone_into(&mut row.server);
     }
     // A server may only have lost its tasks. Rows expire by themselves.
-    rows.retain(|it| {
-        names.contains(&it.client) && (it.client != OUTSIDE || names.contains(&it.server))
-    });
+    let peer = |row: &TrafficRow| {
+        if row.client == OUTSIDE {
+            row.server.clone()
+        } else {
+            row.client.clone()
+        }
+    };
+    let gone = absent(topology, rows.iter().map(peer).collect());
+    rows.retain(|row| !gone.contains(&peer(row)));
     traffic::sum(rows)
+}
+
+/// Those of these identities that no service or endpoint has.
+fn absent(topology: &Topology, mut identities: BTreeSet<String>) -> BTreeSet<String> {
+    let is_of_service = |identity: &String| {
+        let name = identity.parse::<ServiceName>();
+        name.is_ok_and(|name| {
+            topology.services.contains_key(&name) && topology::service_identity(&name) == *identity
+        })
+    };
+    identities.retain(|identity| {
+        ![OUTSIDE, OTHER].contains(&identity.as_str()) && !is_of_service(identity)
+    });
+    // Only containers, names with capitals and peers that have gone need a search.
+    let endpoints = topology
+        .endpoints
+        .values()
+        .map(|endpoint| endpoint.identity.to_string());
+    let mut all = topology
+        .services
+        .keys()
+        .map(topology::service_identity)
+        .chain(endpoints);
+    while !identities.is_empty()
+        && let Some(identity) = all.next()
+    {
+        identities.remove(&identity);
+    }
+    identities
 }

@@ -1,20 +1,21 @@
 //! This node's tasks as the data plane needs them: its part of the topology.
 
+mod builder;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use control::{
-    Assignment, Attachment, Endpoint, Network, Node, Published, Service, Task, TaskState,
-};
+use control::{Assignment, Attachment, Endpoint, Network, Published, Service, Task, TaskState};
 use dataplane::{NetId, mac_of, mac_text};
 use model::spec::{NetworkUse, PublishSpec};
 use model::steering::{Prefer, ServiceSteering};
 use model::{Alias, BackendState, EndpointMode, Id, NetworkName, PublishMode};
-use topology::{NodePart, NodeSteering, PartEndpoint, PartNetwork, PartService};
+use topology::{NodePart, PartEndpoint, PartNetwork, PartService};
 
 use super::files::{default_hostname, facts};
-use super::{namespace_name, policy};
+use super::namespace_name;
+pub(super) use builder::Builder;
 
 /// This node's part of the topology. `state` returns a task's current state.
 ///
@@ -22,81 +23,9 @@ use super::{namespace_name, policy};
 /// the others under its name and the network's, with its own name as an alias. One without networks
 /// still has egress and published ports.
 pub fn part(assignment: &Assignment, state: impl Fn(Id) -> TaskState, instance: &str) -> NodePart {
-    let networks = || assignment.all::<Network>();
-    let ingress = networks().find(|network| network.spec.ingress);
-    let is_reached_early = |task: &&Arc<Task>| {
-        let service = assignment.get::<Service>(task.service);
-        state(task.id) == TaskState::Starting
-            && task.is_wanted()
-            && service.is_some_and(|service| service.spec.is_reached_before_healthy())
-    };
-    let view = View {
-        assignment,
-        starting: &assignment
-            .tasks()
-            .filter(is_reached_early)
-            .map(|task| task.id)
-            .collect(),
-        ingress: ingress.map(|network| network.id),
-        instance,
-    };
-    let has_namespace = |task: &&&Task| {
-        let state = state(task.id);
-        state >= TaskState::Preparing && !state.has_ended() && task.network_of.is_none()
-    };
-    let tasks: Vec<&Task> = assignment.tasks().map(AsRef::as_ref).collect();
-    let attached = tasks.iter().filter(has_namespace);
-    let endpoints = attached.clone().flat_map(|task| view.endpoints(task));
-    let services = assignment.all::<Service>();
-    let mut running = BTreeMap::<Id, Vec<&Task>>::new();
-    for task in tasks
-        .iter()
-        .filter(|it| state(it.id) == TaskState::Running || view.starting.contains(&it.id))
-    {
-        running.entry(task.service).or_default().push(task);
-    }
-    let services =
-        services.flat_map(|it| view.services(it, running.remove(&it.id).unwrap_or_default()));
-    let policies = tasks.iter().filter(has_namespace).filter_map(|task| {
-        Some((
-            namespace_name(instance, task.id),
-            policy::of_task(assignment, task)?,
-        ))
-    });
-    let node = assignment.all::<Node>().next();
-    NodePart {
-        ingress: ingress.map(network),
-        ingress_addresses: node
-            .and_then(|it| it.ingress.clone())
-            // The node keeps those of a removed network until there is another.
-            .filter(|own| ingress.is_some_and(|it| it.id == own.network))
-            .map(|it| it.addresses)
-            .unwrap_or_default(),
-        networks: networks()
-            .filter(|it| !it.spec.ingress && !it.subnets.is_empty())
-            .map(network)
-            .collect(),
-        endpoints: endpoints.collect(),
-        services: services.collect(),
-        steering: NodeSteering {
-            zone: node.and_then(|it| it.zone().cloned()),
-            services: assignment
-                .all::<Service>()
-                .flat_map(|it| steering(assignment, it))
-                .chain(tasks.iter().filter_map(|it| own_steering(assignment, it)))
-                .collect(),
-        },
-        policies: policies.collect(),
-        outbound_addresses: attached
-            .filter_map(|task| {
-                Some((
-                    namespace_name(instance, task.id),
-                    outbound_addresses(assignment, task)?,
-                ))
-            })
-            .collect(),
-        edge: Some(assignment.edge()),
-    }
+    let mut part = NodePart::default();
+    Builder::default().update(&mut part, assignment, state, instance);
+    part
 }
 
 /// The outbound addresses that a task's networks state, in their order; `None` while one of the networks is not known.

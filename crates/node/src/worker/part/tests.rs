@@ -6,10 +6,10 @@ use topology::{Place, Topology};
 use super::*;
 use crate::worker::tests::{World, balancing, service, task};
 
-const INGRESS: Id = Id::new(40);
-const APP: Id = Id::new(41);
+pub(super) const INGRESS: Id = Id::new(40);
+pub(super) const APP: Id = Id::new(41);
 
-fn net(id: Id, name: &str, subnet: &str) -> Network {
+pub(super) fn net(id: Id, name: &str, subnet: &str) -> Network {
     let vni = i64::try_from(id.get()).unwrap() + 4056;
     Network {
         id,
@@ -31,7 +31,7 @@ fn net(id: Id, name: &str, subnet: &str) -> Network {
     }
 }
 
-fn published() -> Published {
+pub(super) fn published() -> Published {
     Published {
         spec: PublishSpec {
             published: None,
