@@ -11,9 +11,9 @@ mod state;
 pub(crate) use slots::is_stuck;
 pub(crate) use state::{describe, has_ended, is_current, is_job};
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
-use api::cluster::{Service, Task};
+use api::cluster::{Service, ServiceSpec, Task};
 use compose::Condition;
 
 use counters::Counters;
@@ -93,6 +93,14 @@ impl Judge {
         }
     }
 
+    /// The time until a task has run for long enough, which may change the verdict although the service stays as it is.
+    pub(crate) fn next_due(&self, now: SystemTime) -> Option<Duration> {
+        match &self.rules {
+            Rules::Counters(_) => None,
+            Rules::Slots(slots) => slots.next_due(now),
+        }
+    }
+
     /// Judges one look at the service. A scheduled job is not waited for.
     pub(crate) fn observe(&mut self, service: &Service, tasks: &[Task], now: SystemTime) -> Status {
         if let Some(schedule) = service.schedule.as_ref().filter(|_| is_job(service)) {
@@ -120,6 +128,25 @@ impl Judge {
             Rules::Counters(it) => it.observe(service, tasks, self.is_submitted, now),
             Rules::Slots(it) => it.observe(service, tasks, self.is_submitted, now),
         }
+    }
+}
+
+impl Goal {
+    /// Whether nodes may have to apply the command's change although no task starts or stops, as for another port or policy.
+    /// Managers do not learn when they have.
+    pub(crate) fn concerns_nodes(self, service: &Service) -> bool {
+        let for_nodes = |spec: &ServiceSpec| {
+            let mut spec = spec.clone();
+            spec.labels.retain(|name, _| name.starts_with("netd."));
+            ServiceSpec {
+                mode: service.spec.mode,
+                docker: None,
+                ..spec
+            }
+        };
+        let previous = service.previous_spec.as_ref();
+        self != Self::Scale
+            && previous.is_some_and(|previous| for_nodes(previous) != for_nodes(&service.spec))
     }
 }
 

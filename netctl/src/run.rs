@@ -14,6 +14,7 @@ use crate::output::OutputError;
 use crate::remote;
 
 mod backup;
+mod changes;
 mod cluster;
 mod conflict;
 mod container;

@@ -25,6 +25,9 @@
 //! | `upgrade` | a connection with the protocol [`crate::path::STREAM`] |
 //!
 //! A `name` is a name, an ID, or the beginning of an ID. The types of the table are exported here for its other users.
+//!
+//! Lists have filters, and an object has to pass all that are stated. A `label` is `NAME=VALUE`. With a `prefix`, the object's name or ID
+//! begins with one of the values. A node of 0.10.0 ignores the filters that it does not know.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -59,7 +62,9 @@ pub use crate::{
     Catalog, CatalogChange, CatalogQuery, HoldRequest, PortFirewallChange, PortRuleChange, Stack,
     StackHistory, StackHold, StackReport, StackStep, Token, TokenSecret, TokenSpec, VolumeNames,
 };
-pub use crate::{History, HistoryQuery, NodeMetrics, NodeWork, Overview, ServiceUsage, TaskUsage};
+pub use crate::{
+    History, HistoryQuery, Mark, NodeMetrics, NodeWork, Overview, ServiceUsage, Subject, TaskUsage,
+};
 
 /// The result of an operation.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, crate::ClientError>> + Send + 'a>>;
@@ -88,16 +93,16 @@ macro_rules! operations {
         /// The resources that this node's tasks use, or those of the service with this ID.
         fn task_usage(option service: Option<String>) -> json Vec<TaskUsage> = GET "/usage" Usual;
 
-        /// Every endpoint of the cluster.
-        fn endpoints() -> json Vec<Endpoint> = GET "/endpoints" Usual;
+        /// Every endpoint of the cluster, or those on the network with this name.
+        fn list_endpoints(option network: Option<String>) -> json Vec<Endpoint> = GET "/endpoints" Usual;
         /// One endpoint.
         fn endpoint(path name: &'a str) -> json Endpoint = GET "/endpoints/{name}" Usual;
         /// Has all nodes give an endpoint of this node no new flows.
         fn drain(path name: &'a str) -> json Acknowledged = POST "/endpoints/{name}/drain" Confirmed;
         /// Has all nodes give it new flows again.
         fn ready(path name: &'a str) -> json Acknowledged = POST "/endpoints/{name}/ready" Confirmed;
-        /// The VIP of every service.
-        fn vips() -> json Vec<Vip> = GET "/vips" Usual;
+        /// The VIP of every service, or those on the network with this name.
+        fn list_vips(option network: Option<String>) -> json Vec<Vip> = GET "/vips" Usual;
         /// The VIP of one service.
         fn vip(path name: &'a str) -> json Vip = GET "/vips/{name}" Usual;
         /// Every published port.
@@ -198,8 +203,11 @@ macro_rules! operations {
         fn forget_takeover() -> json Accepted = POST "/takeover/forget" Usual;
         /// Removes a node, though it may come back.
         fn force_remove_node(path name: &'a str) -> json Accepted = POST "/nodes/{name}/remove/force" Slow;
-        /// All services.
-        fn services() -> json Vec<Service> = GET "/services" Usual;
+        /// Waits until the digest of these objects differs from `since`, for at most a minute. Objects need not exist.
+        fn await_change(param kind: Subject, list name: &'a [String], option since: Option<u64>, millis timeout: Duration) -> json Mark
+            = GET "/changes" Usual;
+        /// Services. The label is one of their own, or of their containers.
+        fn list_services(option label: Option<String>, list prefix: &'a [String]) -> json Vec<Service> = GET "/services" Usual;
         /// One service.
         fn service(path name: &'a str) -> json Service = GET "/services/{name}" Usual;
         /// Creates a service. The manager may wait for the registry of its image.
@@ -220,16 +228,16 @@ macro_rules! operations {
         fn roll_back(path name: &'a str, option version: Option<u64>) -> json Accepted = POST "/services/{name}/rollback" Usual;
         /// Logs of a service.
         fn service_logs(path name: &'a str, query query: &'a LogQuery) -> lines Feed<LogEvent> = GET "/services/{name}/logs" Usual;
-        /// Names and IDs of the objects that services refer to.
-        fn references() -> json References = GET "/references" Usual;
-        /// All tasks, or those of the service with this ID.
-        fn list_tasks(option service: Option<String>) -> json Vec<Task> = GET "/tasks" Usual;
+        /// Names and IDs of the objects that services refer to: all, or those with these names and the ingress network.
+        fn list_references(list name: &'a [String]) -> json References = GET "/references" Usual;
+        /// Tasks, by the ID of their service or of their node, or by a label as for their services.
+        fn list_tasks(option service: Option<String>, option node: Option<String>, option label: Option<String>) -> json Vec<Task> = GET "/tasks" Usual;
         /// One task.
         fn task(path name: &'a str) -> json Task = GET "/tasks/{name}" Usual;
         /// Logs of a task.
         fn task_logs(path name: &'a str, query query: &'a LogQuery) -> lines Feed<LogEvent> = GET "/tasks/{name}/logs" Usual;
-        /// All secrets or configs.
-        fn list_data[kind: DataKind = DataKind::ALL]() -> json Vec<Data> = GET "/{case}" Usual;
+        /// Secrets or configs.
+        fn list_data[kind: DataKind = DataKind::ALL](option label: Option<String>, list prefix: &'a [String]) -> json Vec<Data> = GET "/{case}" Usual;
         /// One of them.
         fn data[kind: DataKind = DataKind::ALL](path name: &'a str) -> json Data = GET "/{case}/{name}" Usual;
         /// Creates one.
@@ -237,8 +245,8 @@ macro_rules! operations {
         /// Gives one other labels; nothing else may change.
         fn update_data[kind: DataKind = DataKind::ALL](path name: &'a str, json change: &'a Change<DataSpec>) -> json Reference
             = POST "/{case}/{name}/update" Usual;
-        /// All stacks.
-        fn stacks() -> json Vec<Stack> = GET "/stacks" Usual;
+        /// All stacks, or the one with this name.
+        fn list_stacks(option name: Option<String>) -> json Vec<Stack> = GET "/stacks" Usual;
         /// Checks a step of a deploy, and returns its effect without changing anything.
         fn plan_stack(path name: &'a str, large_json step: &'a StackStep) -> json StackReport = POST "/stacks/{name}/plan" Slow;
         /// Applies a step of a deploy, wholly or not at all.
@@ -299,8 +307,8 @@ macro_rules! operations {
         /// The same as differences, the first from an empty catalog.
         fn catalog_changes(query query: &'a CatalogQuery) -> lines Feed<CatalogChange> = GET "/catalog/changes" Never;
 
-        /// Every network: on a manager those of the cluster, and those of the node.
-        fn networks() -> json Vec<Network> = GET "/networks" Usual;
+        /// Networks: on a manager those of the cluster, and those of the node.
+        fn list_networks(option label: Option<String>, list prefix: &'a [String]) -> json Vec<Network> = GET "/networks" Usual;
         /// One network.
         fn network(path name: &'a str) -> json NetworkDetail = GET "/networks/{name}" Usual;
         /// Creates a network of the cluster, or of this node.
@@ -356,8 +364,8 @@ macro_rules! operations {
             fn volume_claims(json names: &'a VolumeNames) -> json Vec<VolumeOwner> = POST "/cluster/volume-claims" Usual;
             /// Those of these volumes whose files a takeover has left in dockerd. Nodes ask managers for this.
             fn unmoved_volumes(json names: &'a VolumeNames) -> json Vec<String> = POST "/cluster/unmoved-volumes" Usual;
-            /// The volumes of all nodes that answer, and all that have an owner. From here to the containers, only on managers.
-            fn cluster_volumes() -> json Vec<Volume> = GET "/cluster/volumes" Slow;
+            /// The volumes of all nodes that answer, and all that have an owner; or those of one node. From here to the containers, only on managers.
+            fn list_cluster_volumes(option node: Option<String>) -> json Vec<Volume> = GET "/cluster/volumes" Slow;
             /// The owner of a volume; 404 without one.
             fn volume_owner(path name: &'a str) -> json VolumeOwner = GET "/cluster/volumes/{name}" Usual;
             /// Begins to move it to a node.
@@ -470,14 +478,49 @@ macro_rules! declare {
                 fn $name<'a>(&'a self, $($case: $of,)? $($argument: $type),*) -> Pending<'a, $output>;
             )*
 
+            /// All endpoints.
+            fn endpoints(&self) -> Pending<'_, Vec<Endpoint>> {
+                self.list_endpoints(None)
+            }
+
+            /// All VIPs.
+            fn vips(&self) -> Pending<'_, Vec<Vip>> {
+                self.list_vips(None)
+            }
+
+            /// All services.
+            fn services(&self) -> Pending<'_, Vec<Service>> {
+                self.list_services(None, &[])
+            }
+
+            /// All names and IDs that services can refer to.
+            fn references(&self) -> Pending<'_, References> {
+                self.list_references(&[])
+            }
+
+            /// All stacks.
+            fn stacks(&self) -> Pending<'_, Vec<Stack>> {
+                self.list_stacks(None)
+            }
+
+            /// All networks.
+            fn networks(&self) -> Pending<'_, Vec<Network>> {
+                self.list_networks(None, &[])
+            }
+
+            /// The volumes of all nodes.
+            fn cluster_volumes(&self) -> Pending<'_, Vec<Volume>> {
+                self.list_cluster_volumes(None)
+            }
+
             /// All tasks.
             fn tasks(&self) -> Pending<'_, Vec<Task>> {
-                self.list_tasks(None)
+                self.list_tasks(None, None, None)
             }
 
             /// The tasks of the service with this ID.
             fn tasks_of<'a>(&'a self, service: &'a str) -> Pending<'a, Vec<Task>> {
-                self.list_tasks(Some(service.to_owned()))
+                self.list_tasks(Some(service.to_owned()), None, None)
             }
 
             /// All standalone containers.

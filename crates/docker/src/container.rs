@@ -94,7 +94,7 @@ pub(crate) async fn show(
     if !is_own && task_id(&container).is_some_and(|it| it.starts_with(&name)) {
         return Err(Error::not_found(format!("No such container: {name}")));
     }
-    let objects = Objects::load(&engine).await?;
+    let objects = Objects::load(&engine, std::slice::from_ref(&container), &[]).await?;
     let mut detail = describe::detail(&container, &objects);
     if parameters.is_set("size") {
         add_size(&engine, (&container, &objects), &mut detail).await;

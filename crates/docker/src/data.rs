@@ -53,7 +53,12 @@ impl Spec {
 
 async fn list(engine: &Engine, kind: DataKind, parameters: Parameters) -> Result<Json<Value>> {
     let filters = parameters.filters(&["id", "label", "name", "names"])?;
-    let all = engine.client.list_data(kind).await?.into_iter();
+    let prefixes = filters.prefixes(&["id", "name", "names"]);
+    let all = engine
+        .client
+        .list_data(kind, filters.stated_label(), prefixes)
+        .await?
+        .into_iter();
     let all = all.filter(|it| {
         filters.any("id", |id| it.id.starts_with(id))
             && filters.any("name", |name| it.name.starts_with(name))

@@ -1,9 +1,10 @@
 //! Names and identifiers of objects to which others refer.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use api::SharedApi;
-use api::cluster::References;
+use api::cluster::{References, Service, Task, TaskSpec};
 use ipnetwork::IpNetwork;
 
 use crate::error::Result;
@@ -13,8 +14,34 @@ use crate::error::Result;
 pub(crate) struct Names(References);
 
 impl Names {
-    pub(crate) async fn read(client: &SharedApi) -> Result<Self> {
-        Ok(Self(client.references().await?))
+    /// Reads the objects that these services and tasks refer to.
+    pub(crate) async fn read(
+        client: &SharedApi,
+        services: &[Service],
+        tasks: &[Task],
+    ) -> Result<Self> {
+        let specs = services
+            .iter()
+            .flat_map(|service| service.previous_spec.iter().chain([&service.spec]));
+        let specs = specs
+            .map(|spec| &spec.task)
+            .chain(tasks.iter().filter_map(|task| task.spec.as_deref()));
+        let mut names = BTreeSet::from_iter(specs.flat_map(TaskSpec::references));
+        names.extend(
+            services
+                .iter()
+                .flat_map(|service| &service.vips)
+                .map(|vip| &vip.network),
+        );
+        names.extend(
+            tasks
+                .iter()
+                .flat_map(|task| &task.networks)
+                .map(|place| &place.network),
+        );
+        // An empty list would ask for all. The ingress network is in each answer, whatever its name is.
+        let names = Vec::from_iter(names.into_iter().cloned().chain(["ingress".to_owned()]));
+        Ok(Self(client.list_references(&names).await?))
     }
 
     /// The identifier of a network; its name if it is gone.

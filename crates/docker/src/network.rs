@@ -159,7 +159,11 @@ pub(crate) async fn list(
 ) -> Result<Json<Value>> {
     let known = ["dangling", "driver", "id", "label", "name", "scope", "type"];
     let filters = parameters.filters(&known)?;
-    let networks = engine.client.networks().await?;
+    let prefixes = filters.prefixes(&["id"]);
+    let networks = engine
+        .client
+        .list_networks(filters.stated_label(), prefixes)
+        .await?;
     let members = if version.lists_endpoints() {
         Members::read(&engine).await?
     } else {
@@ -204,7 +208,7 @@ pub(crate) async fn show(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Value>> {
-    let members = Members::read(&engine).await?;
+    let mut members = Members::read(&engine).await?;
     let scope_is = |scope: &str| parameters.get("scope").is_none_or(|it| it == scope);
     // Services can be on the network of their nodes.
     if PREDEFINED.contains(&name.as_str()) && (scope_is("local") || name == "host") {
@@ -214,11 +218,17 @@ pub(crate) async fn show(
     if !scope_is(scope(&found)) {
         return Err(Error::not_found(format!("network {name} not found")));
     }
+    members.read_endpoints(&engine, &found).await;
     let mut network = describe(&found);
     network["Containers"] = members.containers(&found.name, &found.subnets);
     let mut assigned = members.addresses(&found);
     if found.services > 0 {
-        let vips = engine.client.vips().await.unwrap_or_default().into_iter();
+        let vips = engine
+            .client
+            .list_vips(Some(found.name.clone()))
+            .await
+            .unwrap_or_default()
+            .into_iter();
         let vips = vips.filter(|it| it.network == found.name);
         assigned.extend(vips.flat_map(|it| it.addresses));
     }

@@ -184,6 +184,20 @@ impl Filters {
         })
     }
 
+    /// One of the wanted labels that has a value, by which the node can narrow a list.
+    pub(crate) fn stated_label(&self) -> Option<String> {
+        self.values("label")
+            .iter()
+            .find(|label| label.contains('='))
+            .cloned()
+    }
+
+    /// The values of the first of these filters that has any. Each of them has to be a prefix of a name or an ID.
+    pub(crate) fn prefixes(&self, names: &[&str]) -> &[String] {
+        let mut all = names.iter().map(|name| self.values(name));
+        all.find(|values| !values.is_empty()).unwrap_or_default()
+    }
+
     /// A moment, or how long ago it was.
     pub(crate) fn time(&self, name: &str) -> Result<Option<SystemTime>> {
         let stated = self.values(name).first();

@@ -26,8 +26,12 @@ pub(crate) async fn list(State(engine): State<Engine>, parameters: Parameters) -
         .filters(&["id", "label", "mode", "name", "runtime"])?
         .restrict("mode", &modes)?;
     let has_status = parameters.is_set("status");
-    let names = Names::read(&engine.client).await?;
-    let services = engine.client.services().await?;
+    let prefixes = filters.prefixes(&["id", "name"]);
+    let services = engine
+        .client
+        .list_services(filters.stated_label(), prefixes)
+        .await?;
+    let names = Names::read(&engine.client, &services, &[]).await?;
     let services = services.iter().filter(|it| {
         filters.any("id", |id| it.id.starts_with(id))
             && filters.any("name", |name| it.name.starts_with(name))
@@ -73,7 +77,7 @@ pub(crate) async fn show(
     parameters: Parameters,
 ) -> Result<Response> {
     let found = engine.client.service(&name).await?;
-    let names = Names::read(&engine.client).await?;
+    let names = Names::read(&engine.client, std::slice::from_ref(&found), &[]).await?;
     let shown = Shown::new(&found, &names);
     if !parameters.is_set("insertDefaults") {
         return Ok(Json(shown).into_response());

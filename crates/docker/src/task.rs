@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::error::{Error, Result};
 use crate::names::Names;
-use crate::query::Parameters;
+use crate::query::{Filters, Parameters};
 use crate::server::Engine;
 use crate::service::is_job;
 use crate::spec::{PortConfig, ServiceSpec};
@@ -58,8 +58,7 @@ pub(crate) async fn list(
     let filters = parameters
         .filters(&FILTERS)?
         .restrict("desired-state", &states)?;
-    let (services, tasks) = read(&engine, filters.values("service")).await?;
-    let view = View::new(&engine, services, &tasks).await?;
+
     let mut nodes = Vec::new();
     for name in filters.values("node") {
         nodes.push(match name.as_str() {
@@ -67,6 +66,8 @@ pub(crate) async fn list(
             name => engine.client.node(name).await?.id,
         });
     }
+    let (services, tasks) = read(&engine, &filters, &nodes).await?;
+    let view = View::new(&engine, services, &tasks).await?;
     let tasks = tasks.iter().filter(|it| {
         // Attachments without a service are no containers.
         !it.service_id.is_empty()
@@ -85,11 +86,40 @@ pub(crate) async fn list(
     Ok(Json(tasks.map(|it| view.task(it)).collect()))
 }
 
-/// The services with these names and their tasks; without names all of both. Proxies ask for each service in turn.
-async fn read(engine: &Engine, names: &[String]) -> Result<(Vec<wire::Service>, Vec<wire::Task>)> {
-    let client = &engine.client;
+/// The tasks that may pass the filters of services, nodes and labels, and their services. Proxies ask for each service in turn.
+async fn read(
+    engine: &Engine,
+    filters: &Filters,
+    nodes: &[String],
+) -> Result<(Vec<wire::Service>, Vec<wire::Task>)> {
+    let (client, names, label) = (
+        &engine.client,
+        filters.values("service"),
+        filters.stated_label(),
+    );
+    if names.is_empty() && nodes.is_empty() {
+        let services = client.list_services(label.clone(), &[]).await?;
+        return Ok((services, client.list_tasks(None, None, label).await?));
+    }
     if names.is_empty() {
-        return Ok((client.services().await?, client.tasks().await?));
+        let mut tasks = Vec::new();
+        for node in BTreeSet::from_iter(nodes) {
+            tasks.extend(
+                client
+                    .list_tasks(None, Some(node.clone()), label.clone())
+                    .await?,
+            );
+        }
+        tasks.retain(|task| !task.service_id.is_empty());
+        let ids = Vec::from_iter(BTreeSet::from_iter(
+            tasks.iter().map(|task| task.service_id.clone()),
+        ));
+        let services = if ids.is_empty() {
+            Vec::new()
+        } else {
+            client.list_services(None, &ids).await?
+        };
+        return Ok((services, tasks));
     }
     let (mut services, mut tasks) = (Vec::<wire::Service>::new(), Vec::new());
     for name in names {
@@ -131,7 +161,7 @@ impl View {
         services: Vec<wire::Service>,
         tasks: &[wire::Task],
     ) -> Result<Self> {
-        let names = Names::read(&engine.client).await?;
+        let names = Names::read(&engine.client, &services, tasks).await?;
         let used: BTreeSet<_> = tasks.iter().map(|it| &it.service_id).collect();
         let services = services.into_iter().filter(|it| used.contains(&it.id));
         let template = |it: wire::Service| {

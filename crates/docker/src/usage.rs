@@ -111,7 +111,7 @@ fn of_image(image: &Image, containers: &[Container], version: Version) -> Value 
 }
 
 async fn containers(engine: &Engine, all: &[Container]) -> Result<Value> {
-    let objects = Objects::load(engine).await?;
+    let objects = Objects::load(engine, all, &[]).await?;
     let mut entries = Vec::new();
     for container in all {
         let mut entry = summary(container, &objects);

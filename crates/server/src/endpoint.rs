@@ -2,12 +2,11 @@ use std::collections::BTreeMap;
 
 use api::{BackendState, Endpoint};
 use model::EndpointName;
-use topology::cluster::Wanted;
 
 use super::digest::digest;
 use super::lookup::{Named, find};
 use super::refusal::Refusal;
-use super::snapshot::{Snapshot, backend_state, values};
+use super::snapshot::{Snapshot, backend_state, is_on, values};
 use crate::Handle;
 use node::agent::Attached;
 
@@ -44,9 +43,15 @@ impl Named for Endpoint {
     }
 }
 
-pub(crate) async fn endpoints(agent: &Handle) -> Result<Vec<Endpoint>, Refusal> {
-    let snapshot = Snapshot::of(agent)?.with(vec![Wanted::All]).await?;
-    Ok(describe(agent, &snapshot, |_| true).await)
+pub(crate) async fn list(
+    agent: &Handle,
+    network: Option<String>,
+) -> Result<Vec<Endpoint>, Refusal> {
+    let snapshot = Snapshot::for_network(agent, network.clone()).await?;
+    let endpoints = &snapshot.topology.endpoints;
+    let is_meant =
+        |name: &EndpointName| is_on(endpoints[name].network.as_ref(), network.as_deref());
+    Ok(describe(agent, &snapshot, is_meant).await)
 }
 
 async fn describe(

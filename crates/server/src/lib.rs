@@ -24,6 +24,7 @@ mod flow;
 mod handle;
 mod host;
 mod image;
+mod list_filter;
 mod local;
 mod lookup;
 mod managed;

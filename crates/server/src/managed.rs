@@ -6,6 +6,7 @@
 pub(crate) mod address;
 pub(crate) mod backup;
 pub(crate) mod block;
+pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod data;
 pub(crate) mod gather;
@@ -45,7 +46,7 @@ use super::refusal::Refusal;
 use crate::ThisNode;
 use membership::Membership;
 
-pub(crate) async fn references(agent: &ThisNode) -> Result<References, Refusal> {
+pub(crate) async fn references(agent: &ThisNode, names: &[String]) -> Result<References, Refusal> {
     let state = agent.manager()?.latest().await?;
     let facts = agent.membership.as_ref().and_then(Membership::status);
     let node = facts.and_then(|it| state.get::<control::Node>(it.node));
@@ -60,10 +61,13 @@ pub(crate) async fn references(agent: &ThisNode) -> Result<References, Refusal> 
         };
         (it.spec.name.to_string(), reference)
     };
-    let secrets = state.all::<Secret>();
-    let configs = state.all::<Config>();
+    let secrets = named::<Secret>(&state, names).into_iter();
+    let configs = named::<Config>(&state, names).into_iter();
+    let networks = named::<control::Network>(&state, names)
+        .into_iter()
+        .chain(state.ingress());
     Ok(References {
-        networks: state.all::<control::Network>().map(network).collect(),
+        networks: networks.map(network).collect(),
         secrets: secrets
             .map(|it| (it.spec.name.to_string(), it.id.to_string()))
             .collect(),
@@ -71,6 +75,17 @@ pub(crate) async fn references(agent: &ThisNode) -> Result<References, Refusal> 
             .map(|it| (it.spec.name.to_string(), it.id.to_string()))
             .collect(),
     })
+}
+
+/// The objects with these names; all without names.
+fn named<'a, T: Stored + 'static>(
+    state: &'a control::State,
+    names: &[String],
+) -> Vec<&'a std::sync::Arc<T>> {
+    if names.is_empty() {
+        return state.all().collect();
+    }
+    names.iter().filter_map(|name| state.named(name)).collect()
 }
 
 fn reference(id: Id) -> Reference {

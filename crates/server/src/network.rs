@@ -11,20 +11,34 @@ use super::managed;
 use super::refusal::Refusal;
 use super::snapshot::{INGRESS, Snapshot, values};
 use crate::Handle;
+use crate::list_filter::ListFilter;
 use crate::this_node::manager;
 use node::agent::Applied;
 use node::containers::{Container, StoredNetwork, is_local};
 
-pub(crate) async fn list(agent: &Handle) -> Result<Vec<Network>, Refusal> {
+pub(crate) async fn list(
+    agent: &Handle,
+    label: Option<String>,
+    prefixes: &[String],
+) -> Result<Vec<Network>, Refusal> {
+    let filter = ListFilter::new(label.as_deref(), prefixes)?;
     let mut all = match manager(agent) {
         Ok(manager) => {
-            let mut all = managed::network::list(manager).await?;
+            let mut all = managed::network::list(manager, filter).await?;
             all.iter_mut().for_each(|it| add_mtu(it, agent));
             all
         }
         Err(_) => shared(agent)?.into_iter().map(|it| it.network).collect(),
     };
     all.extend(local(agent).into_iter().map(|it| it.network));
+    all.retain(|network| {
+        let labels = network.settings.as_ref().map(|settings| &settings.labels);
+        filter.takes(
+            &network.name,
+            || network.global_id().to_owned(),
+            labels.as_slice(),
+        )
+    });
     Ok(all)
 }
 

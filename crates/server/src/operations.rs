@@ -9,7 +9,7 @@ use crate::discovery::feed::{catalog, catalog_changes};
 use crate::dns::{counts as dns_counts, show as dns};
 use crate::doctor::list as doctor;
 use crate::drops::{audits as node_audits, denials as node_denials, list as drops};
-use crate::endpoint::{endpoints, named as endpoint};
+use crate::endpoint::{list as list_endpoints, named as endpoint};
 use crate::events::{history as node_history, stream as events};
 use crate::firewall::change as change_port_firewall;
 use crate::flow::list as flows;
@@ -48,6 +48,7 @@ use crate::managed::backup::{
     list as list_backups, start as start_backups,
 };
 use crate::managed::block::{add as add_blocks, list as blocks, remove as remove_block};
+use crate::managed::changes::wait as await_change;
 use crate::managed::cluster::await_tunnel_probe;
 use crate::managed::cluster::{
     back_up, force_leave as force_leave_cluster, found, join, join_tokens, leave as leave_cluster,
@@ -70,11 +71,11 @@ use crate::managed::overview::{node_work, show as overview};
 use crate::managed::policy::{denials, rules as policy_rules};
 use crate::managed::port_rule::change as change_port_rule;
 use crate::managed::service::{
-    create as create_service, list as services, plan as plan_service, restart as restart_service,
-    roll_back, scale, show as service, update as update_service,
+    create as create_service, list as list_services, plan as plan_service,
+    restart as restart_service, roll_back, scale, show as service, update as update_service,
 };
 use crate::managed::stack::{
-    apply as apply_stack, history as stack_history, hold as hold_stack, list as stacks,
+    apply as apply_stack, history as stack_history, hold as hold_stack, list as list_stacks,
     plan as plan_stack, remove as remove_stack, roll_back as roll_back_stack,
 };
 use crate::managed::suggestion::suggest as suggest_policy;
@@ -87,13 +88,13 @@ use crate::managed::traffic::map as traffic;
 use crate::managed::upkeep::{rebalance, run_job};
 use crate::managed::volume::{
     claims as volume_claims, export as export_volume_on, import as import_volume_on,
-    list as cluster_volumes, move_to as move_volume, owner as volume_owner,
+    list as list_cluster_volumes, move_to as move_volume, owner as volume_owner,
     recover as recover_volume, remove as remove_volume_on,
 };
-use crate::managed::{references, remove};
+use crate::managed::{references as list_references, remove};
 use crate::measurements::{node as node_metrics, tasks as task_usage};
 use crate::member::{convergence, drain, leave, list as members, ready, rotate as rotate_key};
-use crate::network::{list as networks, show as network};
+use crate::network::{list as list_networks, show as network};
 use crate::node_logs::logs as container_logs;
 use crate::port::list as ports;
 use crate::probe::{collect, send, watch};
@@ -104,7 +105,7 @@ use crate::remote::{
 use crate::status::show as status;
 use crate::trace::show as trace;
 use crate::traffic::list as node_traffic;
-use crate::vip::{show as vip, vips};
+use crate::vip::{list as list_vips, show as vip};
 use crate::volume::{
     check as check_volume, create as create_volume, export as export_volume,
     import as import_volume, list as volumes, remove as remove_volume, show as volume,

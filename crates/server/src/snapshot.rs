@@ -67,6 +67,12 @@ impl Snapshot {
         snapshot.with(vec![Wanted::All]).await
     }
 
+    /// The agent now, with the objects of one network, or of all.
+    pub(super) async fn for_network(agent: &Handle, name: Option<String>) -> Result<Self, Refusal> {
+        let wanted = name.map_or(Wanted::All, Wanted::Network);
+        Self::of(agent)?.with(vec![wanted]).await
+    }
+
     /// Adds the task of an endpoint with all its networks, and `more`.
     pub(super) async fn around(
         self,
@@ -98,6 +104,11 @@ impl Snapshot {
 /// The values of both families, IPv4 first.
 pub(super) fn values<T: Copy>(both: &PerFamily<T>) -> Vec<T> {
     both.iter().copied().collect()
+}
+
+/// Whether an object is on the network that a list is filtered by, if there is one.
+pub(super) fn is_on(own: Option<&model::NetworkName>, wanted: Option<&str>) -> bool {
+    wanted.is_none() || own.map(model::NetworkName::as_str) == wanted
 }
 
 /// How a service's number is shown.

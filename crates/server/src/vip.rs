@@ -3,14 +3,13 @@ use std::net::SocketAddr;
 
 use api::{Backend, PublishedPort, Vip, VipPort};
 use model::{BackendId, ServiceName};
-use topology::cluster::Wanted;
 use topology::{FrontendKind, Service, Topology};
 
 use super::lookup::{Named, find};
 use super::port;
 use super::refusal::Refusal;
 use super::share::Shares;
-use super::snapshot::{Snapshot, backend_state, service_id, values, wire_protocol};
+use super::snapshot::{Snapshot, backend_state, is_on, service_id, values, wire_protocol};
 use crate::Handle;
 use node::agent::BackendLoad;
 
@@ -44,11 +43,12 @@ impl Named for Vip {
     }
 }
 
-pub(crate) async fn vips(agent: &Handle) -> Result<Vec<Vip>, Refusal> {
-    let snapshot = Snapshot::of(agent)?.with(vec![Wanted::All]).await?;
+pub(crate) async fn list(agent: &Handle, network: Option<String>) -> Result<Vec<Vip>, Refusal> {
+    let snapshot = Snapshot::for_network(agent, network.clone()).await?;
     let loads = agent.live.loads().await.ok();
     let services = snapshot.topology.services.iter();
     Ok(services
+        .filter(|(_, service)| is_on(service.network.as_ref(), network.as_deref()))
         .map(|(name, service)| vip(&snapshot, &loads, name, service))
         .collect())
 }

@@ -77,6 +77,13 @@ impl Slots {
         self.first_look = None;
     }
 
+    pub(super) fn next_due(&self, now: SystemTime) -> Option<Duration> {
+        let starts = self.since.values().chain(&self.first_look);
+        let ends =
+            starts.flat_map(|start| [STEADY, STEADY_AFTER_CRASH].map(|steady| *start + steady));
+        ends.filter_map(|end| end.duration_since(now).ok()).min()
+    }
+
     pub(super) fn observe(
         &mut self,
         service: &Service,

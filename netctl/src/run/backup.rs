@@ -12,7 +12,7 @@ use api::{
 use super::input::{confirm, read};
 use super::line::Line;
 use super::print::{self, say, warn};
-use super::progress::poll;
+use super::progress::until;
 use crate::args::backup::{BackupVerb, FromRepository, RecoverNode};
 use crate::cell;
 use crate::failure::Failure;
@@ -105,7 +105,8 @@ async fn now(
     }
     let mut result = Ok(());
     while !detach && !awaited.is_empty() {
-        let (index, item) = poll(async || {
+        // The progress of a backup is not in the state of managers.
+        let (index, item) = until(None, async || {
             let all = client.backup_status().await?.items;
             let mut activities = Vec::from_iter(
                 all.iter()

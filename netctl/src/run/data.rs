@@ -22,7 +22,7 @@ pub(super) async fn execute(
 ) -> Result<(), Failure> {
     match verb {
         DataVerb::Known(Verbs::Ls { list, .. }) => {
-            print::rows(&client.list_data(kind).await?, &list, out)
+            print::rows(&client.list_data(kind, None, &[]).await?, &list, out)
         }
         DataVerb::Known(Verbs::Inspect { names, format }) => {
             let found = each(&names, |name| client.data(kind, name)).await?;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use api::cluster::{Availability, Task};
-use api::{AddressMode, Client, ClientError, NodeApi as _, NodeWork, Volume};
-use tokio::time::sleep;
+use api::{AddressMode, Client, ClientError, NodeApi as _, NodeWork, Subject, Volume};
 
+use super::changes::{Changes, MAX_WAIT};
 use super::line::Line;
 use super::print::warn;
 use super::progress::SILENCE;
@@ -15,6 +15,7 @@ use crate::judge::{describe, has_ended};
 use crate::noun::volume::progress;
 use crate::output::plain;
 
+/// Time between two looks while there are floating addresses, whose holders are not in the state of managers.
 const POLL: Duration = Duration::from_millis(100);
 /// Time for which a drain has to be stuck: after a failed move, managers try another node.
 const STUCK: Duration = Duration::from_secs(2);
@@ -28,6 +29,7 @@ struct Rest {
     stuck: Vec<String>,
     /// A warning for each volume without a task, and each address that does not move.
     idle: Vec<String>,
+    has_addresses: bool,
 }
 
 /// Shows the progress until no task is left on these nodes.
@@ -37,8 +39,12 @@ struct Rest {
 pub(super) async fn follow(client: &Client, nodes: &[String]) -> Result<(), Failure> {
     let (mut line, mut services) = (Line::default(), BTreeSet::new());
     let (mut answered, mut progressed) = (Instant::now(), Instant::now());
+    let (mut changes, mut limit) = (Changes::of(client, Subject::Node, nodes), MAX_WAIT);
     let result = loop {
-        match look(client, nodes, &mut services).await {
+        match changes
+            .look(limit, look(client, nodes, &mut services))
+            .await
+        {
             Ok(rest) if rest.moving.is_empty() && rest.stuck.is_empty() => break Ok(rest.idle),
             Ok(rest) if rest.moving.is_empty() && progressed.elapsed() > STUCK => {
                 let list = rest.stuck.join("\n  ");
@@ -48,6 +54,7 @@ pub(super) async fn follow(client: &Client, nodes: &[String]) -> Result<(), Fail
             }
             Ok(rest) => {
                 answered = Instant::now();
+                limit = if rest.has_addresses { POLL } else { MAX_WAIT };
                 if !rest.moving.is_empty() {
                     progressed = answered;
                     line.show(&plain(&rest.moving.join(" | ")));
@@ -58,7 +65,6 @@ pub(super) async fn follow(client: &Client, nodes: &[String]) -> Result<(), Fail
             }
             Err(_) => {}
         }
-        sleep(POLL).await;
     };
     line.clear();
     warn(&result?);
@@ -74,27 +80,31 @@ async fn homeless(
     client: &Client,
     services: &BTreeSet<String>,
 ) -> Result<Vec<String>, ClientError> {
-    let mut tasks = client.tasks().await?;
-    tasks.retain(|it| {
-        services.contains(&it.service_id)
-            && it.node.is_empty()
-            && !has_ended(it)
-            && !it.error.is_empty()
-    });
-    tasks.dedup_by(|one, other| one.service_id == other.service_id);
-    Ok(tasks.iter().map(describe).collect())
+    let mut warnings = Vec::new();
+    for service in services {
+        let tasks = client.tasks_of(service).await?;
+        let waiting = tasks
+            .iter()
+            .find(|task| task.node.is_empty() && !has_ended(task) && !task.error.is_empty());
+        warnings.extend(waiting.map(describe));
+    }
+    Ok(warnings)
 }
 
 /// A warning for each volume with files that services have had on these nodes, and that does not move.
 async fn unowned(client: &Client, nodes: &[String]) -> Result<Vec<String>, ClientError> {
-    let mut names = Vec::new();
+    let mut volumes = Vec::new();
     for node in nodes {
-        names.push(client.node(node).await?.name);
+        let node = client.node(node).await?;
+        let listed = client
+            .list_cluster_volumes(Some(node.id))
+            .await?
+            .into_iter();
+        volumes.extend(listed.filter(|volume| volume.node.as_ref() == Some(&node.name)));
     }
     let warning = |volume: Volume| {
-        let node = volume.node.filter(|it| {
-            names.contains(it)
-                && !volume.name.contains(".old-")
+        let node = volume.node.filter(|_| {
+            !volume.name.contains(".old-")
                 && volume
                     .labels
                     .get("netd.scope")
@@ -112,12 +122,7 @@ async fn unowned(client: &Client, nodes: &[String]) -> Result<Vec<String>, Clien
             volume.name
         ))
     };
-    Ok(client
-        .cluster_volumes()
-        .await?
-        .into_iter()
-        .filter_map(warning)
-        .collect())
+    Ok(volumes.into_iter().filter_map(warning).collect())
 }
 
 /// Adds the services that have had tasks on the nodes to `services`.
@@ -141,6 +146,7 @@ async fn look(
                 .push(format!("node {} is not drained any more", node.name));
         } else if node.state == "down" {
             for it in client.addresses().await? {
+                rest.has_addresses = true;
                 let own = it
                     .notes
                     .iter()
@@ -169,6 +175,7 @@ async fn look(
         } else {
             rest.add(&node.name, &work);
             for address in client.addresses().await? {
+                rest.has_addresses = true;
                 rest.add_address(&node.name, &address);
             }
         }

@@ -27,6 +27,14 @@ impl Line {
         };
     }
 
+    /// Shows several texts: on a terminal side by side, elsewhere each on a line of its own.
+    pub(super) fn show_all(&mut self, texts: &[&str]) {
+        if io::stderr().is_terminal() {
+            return self.show(&texts.join(" | "));
+        }
+        texts.iter().for_each(|text| self.show(text));
+    }
+
     /// Makes room on a terminal for other output.
     pub(super) fn clear(&mut self) {
         let mut out = io::stderr();

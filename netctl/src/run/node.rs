@@ -54,8 +54,15 @@ async fn list_tasks(client: &Client, args: &Tasks, out: &mut impl Write) -> Resu
     for name in &args.of.names {
         nodes.insert(client.node(name).await?.id);
     }
-    let mut tasks = client.tasks().await?;
-    tasks.retain(|it| nodes.contains(&it.node_id) && args.filter.takes(it));
+    let mut tasks = Vec::new();
+    for node in nodes {
+        let listed = client.list_tasks(None, Some(node.clone()), None).await?;
+        tasks.extend(
+            listed
+                .into_iter()
+                .filter(|task| task.node_id == node && args.filter.takes(task)),
+        );
+    }
     print::rows(&tasks, &args.list, out)
 }
 

@@ -3,23 +3,24 @@
 use std::time::{Duration, SystemTime};
 
 use api::cluster::{Authority, NetworkChange, Rotation, Service, Task};
-use api::{Client, ClientError, NodeApi as _};
+use api::{Client, ClientError, NodeApi as _, Subject};
 use tokio::time::{self, Instant};
 
+use super::changes::{Changes, MAX_WAIT};
 use super::line::Line;
 use super::print::warn;
 use crate::args::managed::Detach;
 use crate::failure::Failure;
-use crate::judge::{Convergence, Goal, Judge};
+use crate::judge::{Convergence, Goal, Judge, Status};
 
-/// Between two looks.
+/// Between two looks at what is not in the state of managers, or concerns all nodes.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long a service has to stay as it is to be: managers take a moment to begin, and tasks one to fail.
+/// How long a service has to stay as it is to be, unless managers say that nothing starts or stops: new tasks take a moment to fail.
 const STEADY: Duration = Duration::from_secs(1);
 /// How long managers may be unresponsive; a new leader is elected within a second or two.
 pub(super) const SILENCE: Duration = Duration::from_secs(20);
 
-/// Waits for one service after the other, as `detach` says. To interrupt it is no failure.
+/// Waits for all services together, as `detach` says. To interrupt it is no failure.
 pub(super) async fn services(
     client: &Client,
     services: &[String],
@@ -29,12 +30,7 @@ pub(super) async fn services(
     if detach.detach {
         return Ok(());
     }
-    let all = async {
-        for service in services {
-            converge(client, service, goal).await?;
-        }
-        Ok(())
-    };
+    let all = converge(client, services, goal);
     let timeout_hint = format!("; still updating: {}", hint(services));
     tokio::select! {
         ended = within(detach.limit(), &timeout_hint, all) => ended,
@@ -46,45 +42,98 @@ pub(super) async fn services(
     }
 }
 
-async fn converge(client: &Client, name: &str, goal: Goal) -> Result<(), Failure> {
+/// A service that is waited for.
+struct Awaited<'a> {
+    name: &'a str,
+    judge: Judge,
+    status: Option<Status>,
+    /// The first of the looks in a row at which it had converged.
+    reached: Option<Instant>,
+    concerns_nodes: bool,
+}
+
+async fn converge(client: &Client, names: &[String], goal: Goal) -> Result<(), Failure> {
     let begin = Instant::now();
     // The judge compares only its own times, so they can be monotonic.
     let now = || SystemTime::UNIX_EPOCH + begin.elapsed();
-    let (mut judge, mut line) = (Judge::of_service(goal, now()), Line::default());
-    let (mut heard, mut since, mut warning) = (begin, begin, None);
-    while since.elapsed() < STEADY {
-        match look(client, name).await {
-            Ok((service, tasks)) => {
-                heard = Instant::now();
-                let status = judge.observe(&service, &tasks, now());
-                line.show(&status.text);
-                warning = status.warning;
-                match status.convergence {
-                    Convergence::Reached => {}
-                    Convergence::Pending => since = Instant::now(),
-                    Convergence::Failed(reason) => {
-                        line.end();
-                        return Err(Failure::Over(reason));
-                    }
-                }
-            }
+    let mut open = Vec::from_iter(names.iter().map(|name| Awaited {
+        name,
+        judge: Judge::of_service(goal, now()),
+        status: None,
+        reached: None,
+        concerns_nodes: true,
+    }));
+    let mut changes = Changes::of(client, Subject::Service, names);
+    let (mut line, mut heard, mut warnings) = (Line::default(), begin, Vec::new());
+    while !open.is_empty() {
+        let ends = open
+            .iter()
+            .filter_map(|awaited| Some(STEADY.saturating_sub(awaited.reached?.elapsed())));
+        let looks = match changes
+            .look(ends.fold(MAX_WAIT, Duration::min), look(client, &open))
+            .await
+        {
+            Ok(looks) => looks,
             Err(error) if heard.elapsed() > SILENCE => return Err(error.into()),
-            Err(_) => since = Instant::now(),
+            Err(_) => {
+                open.iter_mut().for_each(|awaited| awaited.reached = None);
+                continue;
+            }
+        };
+        heard = Instant::now();
+        for (awaited, (service, tasks)) in open.iter_mut().zip(looks) {
+            let status = awaited.judge.observe(&service, &tasks, now());
+            awaited.reached = (status.convergence == Convergence::Reached)
+                .then(|| awaited.reached.unwrap_or(heard));
+            (awaited.status, awaited.concerns_nodes) =
+                (Some(status), goal.concerns_nodes(&service));
         }
-        time::sleep(PAUSE).await;
+        let statuses = || open.iter().filter_map(|awaited| awaited.status.as_ref());
+        line.show_all(&Vec::from_iter(
+            statuses().map(|status| status.text.as_str()),
+        ));
+        if let Some(reason) = statuses().find_map(Status::failure) {
+            line.end();
+            return Err(Failure::Over(reason.to_owned()));
+        }
+        let is_quiet = changes.were_quiet_for(STEADY);
+        let done = open.extract_if(.., |awaited| {
+            awaited
+                .reached
+                .is_some_and(|since| heard - since >= STEADY || is_quiet && !awaited.concerns_nodes)
+        });
+        warnings.extend(done.filter_map(|awaited| awaited.status?.warning));
     }
     line.end();
-    warn(warning.as_slice());
+    warn(&warnings);
     Ok(())
 }
 
-/// Asks until there is a result, also through an election of a leader.
-pub(super) async fn poll<T>(
+async fn look(
+    client: &Client,
+    open: &[Awaited<'_>],
+) -> Result<Vec<(Service, Vec<Task>)>, ClientError> {
+    let mut looks = Vec::new();
+    for awaited in open {
+        let service = client.service(awaited.name).await?;
+        let tasks = client.tasks_of(&service.id).await?;
+        looks.push((service, tasks));
+    }
+    Ok(looks)
+}
+
+/// Asks until there is a result, also through an election of a leader: after each of the `changes`, or else at short intervals.
+pub(super) async fn until<T>(
+    mut changes: Option<Changes<'_>>,
     mut ask: impl AsyncFnMut() -> Result<Option<T>, ClientError>,
 ) -> Result<T, Failure> {
     let mut heard = Instant::now();
     loop {
-        match ask().await {
+        let answer = match &mut changes {
+            Some(changes) => changes.look(MAX_WAIT, ask()).await,
+            None => ask().await,
+        };
+        match answer {
             Ok(Some(result)) => return Ok(result),
             Ok(None) => heard = Instant::now(),
             Err(error) if error.status() == Some(404) || heard.elapsed() > SILENCE => {
@@ -92,14 +141,10 @@ pub(super) async fn poll<T>(
             }
             Err(_) => {}
         }
-        time::sleep(PAUSE / 2).await;
+        if changes.is_none() {
+            time::sleep(PAUSE / 2).await;
+        }
     }
-}
-
-async fn look(client: &Client, name: &str) -> Result<(Service, Vec<Task>), ClientError> {
-    let service = client.service(name).await?;
-    let tasks = client.tasks_of(&service.id).await?;
-    Ok((service, tasks))
 }
 
 fn hint(services: &[String]) -> String {
@@ -129,9 +174,12 @@ pub(super) async fn network(
     id: &str,
     change: &NetworkChange,
 ) -> Result<(), Failure> {
-    let begin = Instant::now();
+    let (begin, mut changes) = (
+        Instant::now(),
+        Changes::of_one(client, Subject::Network, id),
+    );
     loop {
-        let network = client.network(id).await?.network;
+        let network = changes.look(MAX_WAIT, client.network(id)).await?.network;
         let mut wanted = change.subnets.iter();
         if wanted.all(|it| network.subnets.contains(&it.subnet)) {
             return Ok(());
@@ -143,7 +191,6 @@ pub(super) async fn network(
             );
             return Err(Failure::Over(why));
         }
-        time::sleep(PAUSE).await;
     }
 }
 
@@ -194,3 +241,6 @@ async fn renewal(client: &Client) -> Result<Authority, Failure> {
         time::sleep(PAUSE).await;
     }
 }
+
+#[cfg(test)]
+mod tests;

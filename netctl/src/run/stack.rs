@@ -17,7 +17,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use api::cluster::{Service, Task};
-use api::{Client, FieldChange, NodeApi as _, STACK_LABEL};
+use api::{Client, FieldChange, NodeApi as _};
 use tokio::time::timeout;
 
 use self::build::Builds;
@@ -254,7 +254,7 @@ async fn roll_out(
 
 /// The commands that may follow a failed deploy.
 async fn advice(client: &Client, name: &str, is_new: bool) -> String {
-    let stacks = timeout(NOTE_TIMEOUT, client.stacks()).await;
+    let stacks = timeout(NOTE_TIMEOUT, client.list_stacks(Some(name.to_owned()))).await;
     let mut stacks = stacks.into_iter().flatten().flatten();
     let other = if stacks.any(|it| it.name == name && it.can_roll_back) {
         format!(", or undo it with `netctl stack rollback {name}`")
@@ -477,14 +477,8 @@ fn config(source: &Source, quiet: bool, format: &str, out: &mut impl Write) -> R
 
 /// The services of a stack, which must exist.
 async fn services(client: &Client, stack: &str) -> Result<Vec<Service>, Failure> {
-    let mut services = client.services().await?;
-    services.retain(|it| {
-        it.spec
-            .labels
-            .get(STACK_LABEL)
-            .is_some_and(|it| it == stack)
-    });
-    if services.is_empty() && client.stacks().await?.iter().all(|it| it.name != stack) {
+    let services = snapshot::services(client, stack).await?;
+    if services.is_empty() {
         return Err(Failure::UnknownStack(stack.to_owned()));
     }
     Ok(services)

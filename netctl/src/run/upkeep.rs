@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 
-use api::{Client, NodeApi as _, RebalanceRequest};
+use api::{Client, NodeApi as _, RebalanceRequest, Subject};
 
+use super::changes::Changes;
 use super::line::Line;
 use super::print::{self, say};
-use super::progress::{poll, within};
+use super::progress::{until, within};
 use crate::args::ListArgs;
 use crate::args::managed::Detach;
 use crate::failure::Failure;
@@ -25,7 +26,8 @@ pub(super) async fn follow_run(
         return say(&[job.id], out);
     }
     let mut line = Line::default();
-    let ending = poll(async || {
+    let changes = Changes::of_one(client, Subject::Service, &job.id);
+    let ending = until(Some(changes), async || {
         let tasks = client.tasks_of(&job.id).await?;
         if let Some(task) = tasks
             .iter()
@@ -81,7 +83,8 @@ pub(super) async fn rebalance(
         .filter(|_| !request.dry_run && !detach.detach)
     {
         let mut line = Line::default();
-        let ending = poll(async || {
+        let changes = Changes::of_one(client, Subject::Service, name);
+        let ending = until(Some(changes), async || {
             let status = client.service(name).await?.rebalance.unwrap_or_default();
             line.show(&format!("{name}: {} left to move", status.remaining));
             Ok((status.remaining == 0).then_some(status.error))

@@ -7,9 +7,10 @@ use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use api::{Client, ClientError, NodeApi as _, Reason, Volume, VolumeOwner, read_archive};
+use api::{Client, ClientError, NodeApi as _, Reason, Subject, Volume, VolumeOwner, read_archive};
 use tokio::time::sleep;
 
+use super::changes::{Changes, MAX_WAIT};
 use super::each::each;
 use super::image::{archive, write_archive};
 use super::print::{self, say, warn};
@@ -311,8 +312,9 @@ async fn remove(
 /// Shows the progress of a move until it has ended.
 async fn follow(client: &Client, name: &str, to: &str) -> Result<(), Failure> {
     let (mut shown, mut heard) = (String::new(), Instant::now());
+    let mut changes = Changes::of_one(client, Subject::Volume, name);
     loop {
-        match client.volume_owner(name).await {
+        match changes.look(MAX_WAIT, client.volume_owner(name)).await {
             Ok(now) => {
                 heard = Instant::now();
                 // It is on its way back if it has an error.
@@ -337,7 +339,6 @@ async fn follow(client: &Client, name: &str, to: &str) -> Result<(), Failure> {
             }
             Err(_) => {}
         }
-        sleep(POLL).await;
     }
 }
 

@@ -78,6 +78,18 @@ impl<'de> Deserialize<'de> for Contents {
     }
 }
 
+impl super::TaskSpec {
+    /// The names of its networks, secrets and configs.
+    pub fn references(&self) -> impl Iterator<Item = &String> {
+        let files = self
+            .secrets
+            .iter()
+            .chain(&self.configs)
+            .map(|used| &used.source);
+        self.networks.iter().map(|used| &used.network).chain(files)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

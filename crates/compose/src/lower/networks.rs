@@ -245,6 +245,15 @@ fn free_part(subnet: IpNetwork, fixed: &[IpAddr]) -> Option<IpNetwork> {
     parts.min_by_key(IpNetwork::prefix)
 }
 
+impl crate::Project {
+    /// The names that its networks have in the cluster.
+    #[must_use]
+    pub fn network_names(&self) -> Vec<String> {
+        let networks = self.root["networks"].entries();
+        networks.map(|(_, network)| network_name(network)).collect()
+    }
+}
+
 fn network_name(network: &Node) -> String {
     match network["name"].as_str() {
         name if network["external"].is_true() => name.to_owned(),

@@ -41,7 +41,7 @@ pub(crate) async fn list(
     } else {
         engine.client.all_containers().await?
     };
-    let objects = Objects::load(&engine).await?;
+    let objects = Objects::load(&engine, &all, filters.values("network")).await?;
     // Others are filtered by when these were created.
     let mut bounds = [("before", None), ("since", None)];
     for (word, bound) in &mut bounds {

@@ -1,11 +1,13 @@
 //! Images, networks and volumes that containers refer to.
 
+use std::collections::BTreeSet;
+
 use api::{Container, Image, Network, Volume};
 
 use crate::error::Result;
 use crate::server::Engine;
 
-/// All of the node.
+/// The images and volumes of the node, and the networks of some containers.
 #[derive(Debug, Default)]
 pub(crate) struct Objects {
     images: Vec<Image>,
@@ -14,9 +16,33 @@ pub(crate) struct Objects {
 }
 
 impl Objects {
-    pub(crate) async fn load(engine: &Engine) -> Result<Self> {
+    /// `others` are names or IDs of further networks.
+    pub(crate) async fn load(
+        engine: &Engine,
+        containers: &[Container],
+        others: &[String],
+    ) -> Result<Self> {
         let client = &engine.client;
-        let all = tokio::join!(client.images(), client.networks(), client.volumes());
+        let stated = containers
+            .iter()
+            .flat_map(|container| &container.spec.task.networks);
+        let present = containers
+            .iter()
+            .flat_map(|container| container.addresses.keys());
+        let names = BTreeSet::from_iter(
+            stated
+                .map(|used| &used.network)
+                .chain(present)
+                .chain(others),
+        );
+        let names = Vec::from_iter(names.into_iter().cloned());
+        let networks = async {
+            if names.is_empty() {
+                return Ok(Vec::new());
+            }
+            client.list_networks(None, &names).await
+        };
+        let all = tokio::join!(client.images(), networks, client.volumes());
         Ok(Self {
             images: all.0?,
             // There are none while the node has no topology.

@@ -23,9 +23,15 @@ impl Members {
     pub(super) async fn read(engine: &Engine) -> Result<Self> {
         Ok(Self {
             containers: engine.client.all_containers().await?,
-            // A node without a topology has none.
-            endpoints: engine.client.endpoints().await.unwrap_or_default(),
+            endpoints: Vec::new(),
         })
+    }
+
+    /// Adds the endpoints on a network. Those of any network may have an address on the ingress network, too.
+    pub(super) async fn read_endpoints(&mut self, engine: &Engine, network: &Network) {
+        let name = (!is_ingress(network)).then(|| network.name.clone());
+        // A node without a topology has none.
+        self.endpoints = engine.client.list_endpoints(name).await.unwrap_or_default();
     }
 
     /// Containers of this node on a network, by their IDs.
@@ -82,7 +88,7 @@ impl Members {
     /// Services on a network with their tasks on all nodes, by name.
     pub(super) async fn services(&self, engine: &Engine, network: &Network) -> Result<Value> {
         let mut all = Map::new();
-        for vip in engine.client.vips().await? {
+        for vip in engine.client.list_vips(Some(network.name.clone())).await? {
             if vip.network == network.name {
                 let entry = self.service(network, &vip.service, vip.addresses.first());
                 all.insert(vip.service, entry);

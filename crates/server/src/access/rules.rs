@@ -21,15 +21,15 @@ macro_rules! rules {
 
 pub(super) const RULES: Rules = rules! {
     Discover:
-        status host events endpoints endpoint vips vip ports membership authority references catalog catalog_changes
-        nodes node services service list_tasks task stacks networks network
+        status host events list_endpoints endpoint list_vips vip ports membership authority list_references catalog catalog_changes
+        nodes node list_services service list_tasks task list_stacks list_networks network
         list_containers container images image volumes volume;
     Read:
         doctor flows drops node_audits node_denials denials policy_rules suggest_policy dns dns_counts trace members convergence
         node_traffic traffic addresses blocks cluster_trace
         history node_history node_metrics task_usage service_usage overview node_work task_container node_usage backup_status list_backups
-        service_logs task_logs list_data data volume_size cluster_volumes volume_owner volume_claims unmoved_volumes check_volume stack_history
-        container_logs container_size wait_for_container processes usage;
+        service_logs task_logs list_data data volume_size list_cluster_volumes volume_owner volume_claims unmoved_volumes check_volume stack_history
+        container_logs container_size wait_for_container processes usage await_change;
     // `updates` limits the last three.
     Operate:
         run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready apply_stack update_service update_node;

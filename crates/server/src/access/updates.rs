@@ -21,7 +21,12 @@ pub(super) async fn service(
         (_, mode) => mode,
     };
     spec.task.force = change.spec.task.force;
-    let references = api.references().await?;
+    let names = [&spec.task, &change.spec.task]
+        .into_iter()
+        .flat_map(api::cluster::TaskSpec::references);
+    // The service's name keeps the list from being empty, which would ask for all.
+    let names = Vec::from_iter(names.cloned().chain([current.name]));
+    let references = api.list_references(&names).await?;
     let is_permitted = normalised(&spec, &references) == normalised(&change.spec, &references);
     let version = change.version;
     check(

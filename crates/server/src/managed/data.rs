@@ -8,16 +8,27 @@ use model::spec::{ConfigSpec, Labels, SecretSpec};
 
 use super::{reference, timestamp};
 use crate::ThisNode;
+use crate::list_filter::ListFilter;
 use crate::refusal::Refusal;
 
-pub(crate) async fn list(agent: &ThisNode, kind: DataKind) -> Result<Vec<Data>, Refusal> {
+pub(crate) async fn list(
+    agent: &ThisNode,
+    kind: DataKind,
+    label: Option<String>,
+    prefixes: &[String],
+) -> Result<Vec<Data>, Refusal> {
+    let filter = ListFilter::new(label.as_deref(), prefixes)?;
     let state = agent.manager()?.latest().await?;
-    let mut all: Vec<_> = match kind {
-        DataKind::Secret => state.all().map(|it| secret(it)).collect(),
-        DataKind::Config => state.all().map(|it| config(it)).collect(),
-    };
-    all.sort_by(|first, second| first.name.cmp(&second.name));
-    Ok(all)
+    Ok(match kind {
+        DataKind::Secret => {
+            let all = filter.select(&state, |secret: &Secret| [&secret.spec.labels]);
+            all.into_iter().map(|found| secret(found)).collect()
+        }
+        DataKind::Config => {
+            let all = filter.select(&state, |config: &Config| [&config.spec.labels]);
+            all.into_iter().map(|found| config(found)).collect()
+        }
+    })
 }
 
 pub(crate) async fn show(agent: &ThisNode, kind: DataKind, name: &str) -> Result<Data, Refusal> {

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use api::cluster::{Attaching, NetworkChange, NetworkSpec, Reference};
 use api::{ALLOW_FROM, Accepted, Network, NetworkDetail, NetworkSettings, change_rules};
-use control::command;
+use control::{Key, Sum, command};
 use model::Id;
 use raft::Manager;
 use tokio::time::timeout;
@@ -10,24 +10,59 @@ use tokio::time::timeout;
 use super::{reference, spec, task, timestamp};
 use crate::Handle;
 use crate::ThisNode;
+use crate::list_filter::ListFilter;
 use crate::refusal::Refusal;
 use crate::this_node::manager;
 
 /// Longest wait for the subnets of a new network.
 const ALLOCATION: Duration = Duration::from_secs(2);
 
-pub(crate) async fn list(manager: Manager) -> Result<Vec<Network>, Refusal> {
+pub(crate) async fn list(
+    manager: Manager,
+    filter: ListFilter<'_>,
+) -> Result<Vec<Network>, Refusal> {
     let state = manager.latest().await?;
-    let networks = state.all::<control::Network>();
-    let mut networks: Vec<_> = networks.map(|it| network(&state, it).network).collect();
-    networks.sort_by(|first, second| first.name.cmp(&second.name));
-    Ok(networks)
+    let networks = filter.select(&state, |network: &control::Network| [&network.spec.labels]);
+    Ok(networks
+        .into_iter()
+        .map(|found| network(&state, found))
+        .collect())
 }
 
 pub(crate) async fn show(manager: Manager, name: &str) -> Result<NetworkDetail, Refusal> {
     let state = manager.latest().await?;
     let found = state.find::<control::Network>(name)?;
-    Ok(network(&state, &found))
+    let services: Vec<_> = if found.spec.ingress {
+        state
+            .all::<control::Service>()
+            .filter(|service| service.spec.endpoint.needs_ingress())
+            .collect()
+    } else {
+        let uses = |service: &control::Service| {
+            service
+                .spec
+                .task
+                .networks
+                .iter()
+                .any(|used| used.network == found.id)
+        };
+        state
+            .candidates::<control::Service>(Key::Network(found.id))
+            .filter(|service| uses(service))
+            .collect()
+    };
+    Ok(NetworkDetail {
+        network: network(&state, &found),
+        endpoint_list: members(&state, &found)
+            .map(|member| task::name(&state, member))
+            .collect(),
+        service_list: services
+            .iter()
+            .map(|service| service.spec.name.to_string())
+            .collect(),
+        encryption_pending: false,
+        encryption: None,
+    })
 }
 
 /// Makes a network of the cluster, or of this node.
@@ -143,20 +178,27 @@ pub(crate) async fn update(
 }
 
 fn policy_warnings(state: &control::State, network: &control::Network) -> Vec<String> {
-    let members = state
-        .all::<control::Task>()
-        .filter(|it| is_member(it, network));
     let mut warnings = command::network_warnings(state, &network.spec, &[]);
     warnings.extend(command::unready_warnings(
         state,
-        members.filter_map(|it| it.node),
+        members(state, network).filter_map(|member| member.node),
         &format!("network {}", network.spec.name),
     ));
     warnings
 }
 
-fn is_member(task: &control::Task, network: &control::Network) -> bool {
-    !task.status.state.has_ended() && task.attachments.iter().any(|it| it.network == network.id)
+/// The tasks that have addresses on a network.
+fn members<'a>(
+    state: &'a control::State,
+    network: &control::Network,
+) -> impl Iterator<Item = &'a control::Task> + use<'a> {
+    let id = network.id;
+    let tasks = state
+        .candidates::<control::Task>(Key::Network(id))
+        .map(AsRef::as_ref);
+    tasks.filter(move |task| {
+        !task.status.state.has_ended() && task.attachments.iter().any(|own| own.network == id)
+    })
 }
 
 /// Gives a node a place on a network; without a node this one.
@@ -175,53 +217,41 @@ pub(crate) async fn attach(agent: &ThisNode, wanted: &Attaching) -> Result<Refer
     Ok(reference(attaching.await?))
 }
 
-fn network(state: &control::State, network: &control::Network) -> NetworkDetail {
-    let tasks = state
-        .all::<control::Task>()
-        .filter(|task| is_member(task, network));
-    let endpoint_list: Vec<_> = tasks.map(|it| task::name(state, it)).collect();
-    let uses = |service: &control::Service| {
-        let mut networks = service.spec.task.networks.iter();
-        let publishes = network.spec.ingress && service.spec.endpoint.needs_ingress();
-        publishes || networks.any(|it| it.network == network.id)
+fn network(state: &control::State, network: &control::Network) -> Network {
+    let services = if network.spec.ingress {
+        Sum::Publishing
+    } else {
+        Sum::Services(network.id)
     };
-    let services = state.all::<control::Service>().filter(|it| uses(it));
-    let service_list: Vec<_> = services.map(|it| it.spec.name.to_string()).collect();
     let subnets = network.subnets.clone();
-    NetworkDetail {
-        network: Network {
-            id: network.id.to_string(),
-            cluster_id: None,
-            name: network.spec.name.to_string(),
-            vni: network.vni.map_or(0, model::Vni::get),
-            // As in every network, the first usable address is the network's own.
-            gateways: subnets.iter().filter_map(|it| it.iter().nth(1)).collect(),
-            subnets,
-            internal: network.spec.internal,
-            mtu: network.spec.mtu.map(u32::from),
-            encrypted: state.encrypts(network),
-            socket_lb: true,
-            endpoints: endpoint_list.len() as u64,
-            services: service_list.len() as u64,
-            settings: Some(NetworkSettings {
-                created: Some(timestamp(network.meta.created)),
-                labels: network.spec.labels.clone(),
-                ranges: network
-                    .spec
-                    .subnets
-                    .iter()
-                    .filter_map(|it| it.range)
-                    .collect(),
-                mtu: network.spec.mtu,
-                driver_options: network.spec.driver_options.clone(),
-                attachable: network.spec.attachable,
-                ingress: network.spec.ingress,
-                local: false,
-            }),
-        },
-        endpoint_list,
-        service_list,
-        encryption_pending: false,
-        encryption: None,
+    Network {
+        id: network.id.to_string(),
+        cluster_id: None,
+        name: network.spec.name.to_string(),
+        vni: network.vni.map_or(0, model::Vni::get),
+        // As in every network, the first usable address is the network's own.
+        gateways: subnets.iter().filter_map(|it| it.iter().nth(1)).collect(),
+        subnets,
+        internal: network.spec.internal,
+        mtu: network.spec.mtu.map(u32::from),
+        encrypted: state.encrypts(network),
+        socket_lb: true,
+        endpoints: state.sum(Sum::Endpoints(network.id)),
+        services: state.sum(services),
+        settings: Some(NetworkSettings {
+            created: Some(timestamp(network.meta.created)),
+            labels: network.spec.labels.clone(),
+            ranges: network
+                .spec
+                .subnets
+                .iter()
+                .filter_map(|it| it.range)
+                .collect(),
+            mtu: network.spec.mtu,
+            driver_options: network.spec.driver_options.clone(),
+            attachable: network.spec.attachable,
+            ingress: network.spec.ingress,
+            local: false,
+        }),
     }
 }

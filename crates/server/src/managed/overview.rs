@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use api::{NodeSummary, NodeWork, Overview, ServiceSummary};
 use control::{
-    Node, NodeState, Service, State, Task, TaskEndings, TaskState, Time, Volume, VolumeUsers,
+    Key, Node, NodeState, Service, State, Task, TaskEndings, TaskState, Time, Volume, VolumeUsers,
     stack_of, trouble,
 };
 use model::Id;
@@ -117,7 +117,7 @@ pub(crate) async fn node_work(agent: &ThisNode, name: &str) -> Result<NodeWork, 
                 .is_some_and(|it| it.is_return && it.to == node)
     };
     let owned = state
-        .all::<Volume>()
+        .candidates::<Volume>(Key::Node(node))
         .filter(|it| it.owner == Some(node) || returns(it));
     // Also the volume of a slot that is scaled away stays behind.
     let users = VolumeUsers::of(&state);

@@ -24,13 +24,16 @@ pub(crate) async fn change(agent: &ThisNode, change: &PortRuleChange) -> Result<
         .await?;
     let mut warnings = Vec::from_iter(notes.iter().map(ToString::to_string));
     let state = manager.state();
-    let publishers = state.all::<control::Service>().filter(|service| {
-        service
-            .endpoint
-            .ports
-            .iter()
-            .any(|own| (own.port, own.spec.protocol) == number)
-    });
+    let publishers = state
+        .port_candidates([number])
+        .into_iter()
+        .filter(|service| {
+            service
+                .endpoint
+                .ports
+                .iter()
+                .any(|own| (own.port, own.spec.protocol) == number)
+        });
     for spec in publishers.map(|service| &service.spec) {
         let labels = [ServiceSpec::PORTS_FROM, ServiceSpec::RATE].into_iter();
         let labels = labels.filter_map(|label| Some((label, spec.any_label(label)?)));

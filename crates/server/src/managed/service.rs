@@ -11,15 +11,24 @@ use super::spec::{self, Same as _};
 use super::{BadSpec, own_ports, timestamp};
 use crate::Handle;
 use crate::ThisNode;
+use crate::list_filter::ListFilter;
 use crate::refusal::Refusal;
 use crate::server::run_on;
 
-pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Service>, Refusal> {
+pub(crate) async fn list(
+    agent: &ThisNode,
+    label: Option<String>,
+    prefixes: &[String],
+) -> Result<Vec<Service>, Refusal> {
+    let filter = ListFilter::new(label.as_deref(), prefixes)?;
     let state = agent.manager()?.latest().await?;
-    let mut services: Vec<_> = state.all::<control::Service>().collect();
-    services.sort_by(|first, second| first.spec.name.cmp(&second.spec.name));
-    let services = services.into_iter();
-    Ok(services.map(|it| service(&state, it)).collect())
+    let services = filter.select(&state, labels).into_iter();
+    Ok(services.map(|found| service(&state, found)).collect())
+}
+
+/// The labels of a service, and of its containers.
+pub(super) const fn labels(service: &control::Service) -> [&api::cluster::Labels; 2] {
+    [&service.spec.labels, &service.spec.task.process.labels]
 }
 
 pub(crate) async fn show(agent: &ThisNode, name: &str) -> Result<Service, Refusal> {

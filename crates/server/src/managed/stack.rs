@@ -15,7 +15,7 @@ use control::command::{
     self, CommandError, DeployStep, StackRefusal, StackRemarks, StackRollback, stack_members,
 };
 use control::{
-    Draft, Network, Node, NodeState, Revision, Service, StackHistory, State, Task, TaskState,
+    Draft, Key, Network, Node, NodeState, Revision, Service, StackHistory, State, Task, TaskState,
     stack_of,
 };
 use formats::{EncodeError, Unknown};
@@ -37,10 +37,14 @@ const STOP_MARGIN: Duration = Duration::from_secs(60);
 /// Longest wait for tasks to end: clients give up after ten minutes.
 const MAX_STOP_WAIT: Duration = Duration::from_secs(540);
 
-pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Stack>, Refusal> {
+pub(crate) async fn list(agent: &ThisNode, name: Option<String>) -> Result<Vec<Stack>, Refusal> {
     let state = agent.manager()?.latest().await?;
     let mut stacks = BTreeMap::new();
-    for member in state.all::<Service>() {
+    let members = match name {
+        Some(name) => stack_members::<Service>(&state, &name),
+        None => state.all().cloned().collect(),
+    };
+    for member in &members {
         let Some(name) = stack_of(&member.spec.labels) else {
             continue;
         };
@@ -284,9 +288,14 @@ async fn wait_for_tasks(manager: &Manager, before: &State, name: &str) -> Option
             };
             is_dismissed && status >= TaskState::Assigned && !status.has_ended()
         };
-        let tasks = state
-            .all::<Task>()
-            .filter(|it| is_stopping(it) && is_own(it));
+        // The leader dismisses the tasks of a removed service a moment later.
+        let of_services = services.iter().flat_map(|id| state.tasks_of(*id));
+        let others = state
+            .candidates::<Task>(Key::Ending)
+            .filter(|task| !services.contains(&task.service));
+        let tasks = of_services
+            .chain(others)
+            .filter(|task| is_stopping(task) && is_own(task));
         tasks.cloned().collect()
     };
     let graces = remaining(&manager.state())

@@ -1,21 +1,46 @@
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::cluster::{Task, TaskNetwork};
 use control::{Attachment, Slot, State};
-use model::PublishMode;
+use model::{Id, PublishMode};
 
 use super::{spec, timestamp};
 use crate::ThisNode;
+use crate::list_filter::ListFilter;
 use crate::refusal::Refusal;
 
-pub(crate) async fn list(agent: &ThisNode, service: Option<String>) -> Result<Vec<Task>, Refusal> {
-    let manager = agent.manager()?;
-    let state = manager.latest().await?;
-    let tasks: Vec<_> = match service.map(|id| id.parse()) {
-        None => state.all::<control::Task>().collect(),
-        Some(Ok(id)) => state.tasks_of(id).collect(),
-        Some(Err(_)) => return Err(Refusal::Unusable("`service` is not a valid ID".to_owned())),
+pub(crate) async fn list(
+    agent: &ThisNode,
+    service: Option<String>,
+    node: Option<String>,
+    label: Option<String>,
+) -> Result<Vec<Task>, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    let read = |text: Option<String>, parameter: &str| {
+        let id = text.map(|text| text.parse::<Id>()).transpose();
+        id.map_err(|_| Refusal::Unusable(format!("`{parameter}` is not a valid ID")))
     };
+    let (service, node) = (read(service, "service")?, read(node, "node")?);
+    let mut services = service.map(|id| BTreeSet::from([id]));
+    if label.is_some() {
+        let labelled =
+            ListFilter::new(label.as_deref(), &[])?.select(&state, super::service::labels);
+        let ids = labelled.into_iter().map(|labelled| labelled.id);
+        services = Some(
+            ids.filter(|id| service.is_none_or(|service| service == *id))
+                .collect(),
+        );
+    }
+    let mut tasks: Vec<_> = match (services, node) {
+        (Some(services), _) => services
+            .into_iter()
+            .flat_map(|id| state.tasks_of(id))
+            .collect(),
+        (None, Some(node)) => state.tasks_on(node).collect(),
+        (None, None) => state.all().collect(),
+    };
+    tasks.retain(|task| node.is_none() || task.node == node);
     Ok(describe_all(&state, tasks))
 }
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use api::TrafficMap;
-use control::{Service, stack_of};
+use control::Service;
+use control::command::stack_members;
 
 use super::gather;
 use crate::ThisNode;
@@ -12,11 +13,11 @@ use crate::traffic::sum;
 
 pub(crate) async fn map(agent: &ThisNode, stack: Option<String>) -> Result<TrafficMap, Refusal> {
     let state = agent.manager()?.latest().await?;
-    let services = state.all::<Service>().map(|it| &it.spec);
-    let members = services.filter(|it| stack_of(&it.labels) == stack.as_deref());
-    let members: BTreeSet<_> = members
-        .map(|it| topology::service_identity(&it.name))
-        .collect();
+    let members = stack
+        .iter()
+        .flat_map(|stack| stack_members::<Service>(&state, stack));
+    let members =
+        BTreeSet::from_iter(members.map(|member| topology::service_identity(&member.spec.name)));
     if let Some(name) = stack.clone().filter(|_| members.is_empty()) {
         let noun = "stack";
         return Err(Refusal::NotFound { noun, name });

@@ -8,7 +8,8 @@ use std::time::Duration;
 use api::cluster::Reference;
 use api::{Archive, Client, ClientError, NodeApi as _, VolumeMove, VolumeNames, VolumeOwner};
 use control::{
-    MoveProgress, MoveState, Node, NodeState, State, Task, TaskState, Volume, VolumeUsers, command,
+    Key, MoveProgress, MoveState, Node, NodeState, State, Task, TaskState, Volume, VolumeUsers,
+    command,
 };
 use model::Id;
 use tokio::task::JoinSet;
@@ -39,18 +40,17 @@ pub(crate) fn refused(state: &State, node: Id) -> impl Fn(ClientError) -> Refusa
     }
 }
 
-/// The volumes of the nodes that answer, with the sizes of those that are to be measured.
+/// The volumes of the nodes that answer, or of `only` one, with the sizes of those that are to be measured.
 async fn ask_all(
     agent: &ThisNode,
     state: &State,
-    limit: Duration,
+    (only, limit): (Option<Id>, Duration),
     measures: impl Fn(&str) -> bool + Clone + Send + Sync + 'static,
 ) -> BTreeMap<Id, Vec<api::Volume>> {
     let mut asked = JoinSet::new();
-    for node in state
-        .all::<Node>()
-        .filter(|it| it.status.state != NodeState::Down)
-    {
+    for node in state.all::<Node>().filter(|node| {
+        node.status.state != NodeState::Down && only.is_none_or(|only| only == node.id)
+    }) {
         let (id, client, measures) = (node.id, client(agent, node.id), measures.clone());
         asked.spawn(async move {
             // The way leads through the leader, which may be changing.
@@ -80,13 +80,29 @@ async fn ask_all(
     asked.join_all().await.into_iter().flatten().collect()
 }
 
-pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<api::Volume>, Refusal> {
+pub(crate) async fn list(
+    agent: &ThisNode,
+    node: Option<String>,
+) -> Result<Vec<api::Volume>, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let mut nodes = ask_all(agent, &state, ANSWER_TIMEOUT, |_| true).await;
+    let only = node
+        .map(|name| state.find::<Node>(&name))
+        .transpose()?
+        .map(|node| node.id);
+    let mut nodes = ask_all(agent, &state, (only, ANSWER_TIMEOUT), |_| true).await;
     let state = manager.state();
-    for volume in state.all::<Volume>() {
-        let Some(owner) = volume.owner else { continue };
+    let records: Vec<&std::sync::Arc<Volume>> = match only {
+        Some(node) => state.candidates(Key::Node(node)).collect(),
+        None => state.all().collect(),
+    };
+    for volume in records {
+        let Some(owner) = volume
+            .owner
+            .filter(|owner| only.is_none_or(|only| only == *owner))
+        else {
+            continue;
+        };
         let listed = nodes.entry(owner).or_default();
         if listed.iter().all(|it| it.name != volume.name) {
             listed.push(api::Volume {
@@ -250,7 +266,7 @@ pub(crate) async fn claims(
 /// The reasons why volumes stay on a node that they have to leave.
 pub(crate) fn stuck_on(state: &State, node: Id) -> Vec<String> {
     let owned = state
-        .all::<Volume>()
+        .candidates::<Volume>(Key::Node(node))
         .filter(|it| it.owner == Some(node) && it.moving.is_none());
     let stuck = owned
         .filter_map(|it| Some((it, it.failure.as_ref()?)))
@@ -262,9 +278,7 @@ pub(crate) fn stuck_on(state: &State, node: Id) -> Vec<String> {
 
 /// The reason why a task stays on a node that its constraints exclude.
 pub(super) fn held_back(state: &State, task: Id) -> Option<String> {
-    let mut volumes = state
-        .all::<Volume>()
-        .filter(|it| it.users.contains_key(&task));
+    let mut volumes = state.volumes_of(task);
     volumes.find_map(|it| {
         let reason = match &it.failure {
             _ if it.moving.is_some() || it.arrival.is_some() => return None,

@@ -246,10 +246,25 @@ async fn site(
     (project, wanted): (&Project, &Wanted),
     before: &Snapshot,
 ) -> Result<Site, Failure> {
-    let nodes = client.nodes().await?;
-    let networks = client.networks().await?.into_iter();
+    let has_one_node = client
+        .membership()
+        .await?
+        .cluster
+        .is_some_and(|cluster| cluster.nodes == 1);
+    let nodes = if has_one_node {
+        client.nodes().await?
+    } else {
+        Vec::new()
+    };
+    let names = project.network_names();
+    let networks = if names.is_empty() {
+        Vec::new()
+    } else {
+        client.list_networks(None, &names).await?
+    };
     let mut site = Site {
         internal_networks: networks
+            .into_iter()
             .filter(|it| it.internal)
             .map(|it| it.name)
             .collect(),
@@ -368,8 +383,10 @@ async fn check_externals(client: &Client, externals: &Externals) -> Result<(), F
             format!("external {kind} {name} does not exist: see `netctl {kind} create`")
         }));
     };
-    if externals.networks.len() + externals.secrets.len() + externals.configs.len() > 0 {
-        let known = client.references().await?;
+    let names = [&externals.networks, &externals.secrets, &externals.configs];
+    let names = Vec::from_iter(names.into_iter().flatten().cloned());
+    if !names.is_empty() {
+        let known = client.list_references(&names).await?;
         check("network", &externals.networks, &|it| {
             known.networks.contains_key(it)
         });

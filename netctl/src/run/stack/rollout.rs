@@ -1,10 +1,10 @@
 //! Applies services as soon as their dependencies hold, and waits until all have converged.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use api::cluster::{FailureAction, LogEvent, LogQuery, Task};
-use api::{Client, ClientError, NodeApi as _, StackObject, StackStep};
+use api::{Client, ClientError, NodeApi as _, StackObject, StackStep, Subject};
 use compose::{Dependency, Service};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{self, Instant};
@@ -16,12 +16,9 @@ use crate::args::stack::Waiting;
 use crate::failure::Failure;
 use crate::judge::{Convergence, Judge, Status, describe, has_ended, is_job};
 use crate::noun::stack::done;
+use crate::run::changes::{Changes, MAX_WAIT};
 use crate::run::progress::SILENCE;
 
-/// Least time between two looks.
-const PAUSE: Duration = Duration::from_millis(40);
-/// Pause after a look, as a multiple of its duration: the lists of a large cluster keep a manager busy.
-const PAUSE_FACTOR: u32 = 3;
 /// Lines of a failing task's output that are shown, and the time limit for reading them.
 const LAST_LINES: u64 = 20;
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
@@ -145,7 +142,8 @@ impl<'a, 'b> Rollout<'a, 'b> {
     }
 
     async fn complete(&mut self, mut snapshot: Snapshot, detaches: bool) -> Result<(), Failure> {
-        let (mut pause, mut has_waited) = (PAUSE, false);
+        let mut changes = Changes::of_one(self.client, Subject::Stack, &self.console.outcome.name);
+        let mut has_waited = false;
         while !(detaches && self.pending.is_empty()) {
             self.observe(&snapshot)?;
             let holds = |dependency: &Dependency| {
@@ -157,8 +155,9 @@ impl<'a, 'b> Rollout<'a, 'b> {
                 .iter()
                 .filter(|it| it.dependencies.iter().all(holds));
             let ready: Vec<_> = ready.map(|it| it.name.clone()).collect();
-            if !ready.is_empty() {
+            let limit = if !ready.is_empty() {
                 self.apply(ready).await?;
+                Duration::ZERO
             } else if self.pending.is_empty() && self.unsettled().next().is_none() {
                 if has_waited || !self.console.outcome.changes.is_empty() {
                     self.check_unchanged().await?;
@@ -168,27 +167,35 @@ impl<'a, 'b> Rollout<'a, 'b> {
                 let states = self.statuses.values().filter(|it| is_open(it));
                 self.console
                     .progress(&states.map(|it| it.text.as_str()).collect::<Vec<_>>());
-                time::sleep(pause).await;
                 has_waited = true;
-            }
-            (snapshot, pause) = self.look().await?;
+                let dues = self
+                    .judges
+                    .values()
+                    .filter_map(|judge| judge.next_due(SystemTime::now()));
+                dues.fold(MAX_WAIT, Duration::min)
+            };
+            snapshot = self.look(&mut changes, limit).await?;
         }
         self.finish(detaches).await
     }
 
-    /// Reads the stack, also across an election. Returns the pause before the next look, too.
-    async fn look(&self) -> Result<(Snapshot, Duration), ClientError> {
+    /// Reads the stack after its next change, or after `limit`; also across an election.
+    async fn look(
+        &self,
+        changes: &mut Changes<'_>,
+        mut limit: Duration,
+    ) -> Result<Snapshot, ClientError> {
         let first = Instant::now();
         loop {
-            let begin = Instant::now();
-            match Snapshot::read(self.client, &self.console.outcome.name).await {
-                Ok(snapshot) => {
-                    let pause =
-                        (begin.elapsed() * PAUSE_FACTOR).clamp(PAUSE, Duration::from_secs(2));
-                    return Ok((snapshot, pause));
-                }
-                Err(error) if first.elapsed() > SILENCE => return Err(error),
-                Err(_) => time::sleep(5 * PAUSE).await,
+            match changes
+                .look(
+                    limit,
+                    Snapshot::read(self.client, &self.console.outcome.name),
+                )
+                .await
+            {
+                Err(_) if first.elapsed() <= SILENCE => limit = MAX_WAIT,
+                result => return result,
             }
         }
     }

@@ -17,14 +17,8 @@ pub(super) struct Snapshot {
 impl Snapshot {
     pub(super) async fn read(client: &Client, stack: &str) -> Result<Self, ClientError> {
         // Tasks come first: after a rollback by managers the old ones are up to date, and only the service tells why.
-        let tasks = client.tasks().await?;
-        let services = client.services().await?.into_iter();
-        let services = services.filter(|it| {
-            it.spec
-                .labels
-                .get(STACK_LABEL)
-                .is_some_and(|it| it == stack)
-        });
+        let tasks = client.list_tasks(None, None, Some(label(stack))).await?;
+        let services = services(client, stack).await?.into_iter();
         let mut services: BTreeMap<_, _> = services
             .map(|it| (it.name.clone(), (it, Vec::new())))
             .collect();
@@ -86,4 +80,21 @@ impl Snapshot {
         let (service, tasks) = self.services.get(name)?;
         Some(judge.observe(service, tasks, self.time))
     }
+}
+
+/// The services of a stack. The filter also passes those with the label only on their containers.
+pub(super) async fn services(client: &Client, stack: &str) -> Result<Vec<Service>, ClientError> {
+    let mut services = client.list_services(Some(label(stack)), &[]).await?;
+    services.retain(|service| {
+        service
+            .spec
+            .labels
+            .get(STACK_LABEL)
+            .is_some_and(|own| own == stack)
+    });
+    Ok(services)
+}
+
+fn label(stack: &str) -> String {
+    format!("{STACK_LABEL}={stack}")
 }

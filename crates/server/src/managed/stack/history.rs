@@ -99,7 +99,7 @@ fn ties(state: &State, stack: &str) -> Vec<api::Tie> {
         add(member.spec.name.as_str(), &unreported(state, &member));
     }
     for left in state
-        .all::<LeftTies>()
+        .stack_candidates::<LeftTies>(stack)
         .filter(|left| left.stack.as_deref() == Some(stack))
     {
         add(&left.service, &left.ties);

@@ -98,7 +98,7 @@ pub(in crate::managed) async fn find(
         return existing;
     }
     let measured = new.clone();
-    let answers = ask_all(agent, state, LIST_TIMEOUT, move |name| {
+    let answers = ask_all(agent, state, (None, LIST_TIMEOUT), move |name| {
         measured.contains(name)
     })
     .await;
