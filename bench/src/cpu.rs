@@ -16,6 +16,18 @@ pub(super) const ALL: [usize; 2] = [CLIENT, SERVER];
 /// Units of `/proc`, whatever the kernel's own clock (`USER_HZ`).
 pub(super) const TICKS_PER_SECOND: f64 = 100.0;
 
+/// The model of this machine's CPUs, if the kernel names one, as it does not on ARM.
+pub(super) fn model() -> Option<String> {
+    model_in(&fs::read_to_string("/proc/cpuinfo").ok()?)
+}
+
+fn model_in(cpuinfo: &str) -> Option<String> {
+    let line = cpuinfo
+        .lines()
+        .find(|line| line.starts_with("model name"))?;
+    Some(line.split_once(':')?.1.trim().to_owned())
+}
+
 /// Binds the calling thread, and what it will start, to one CPU.
 pub(super) fn pin(cpu: usize) -> Result<()> {
     let mut set = CpuSet::new();
@@ -100,6 +112,12 @@ mod tests {
         assert_eq!(idle_ticks(stat, 0).unwrap(), 53);
         assert_eq!(idle_ticks(stat, 1).unwrap(), 102);
         assert!(idle_ticks(stat, 2).is_err());
+    }
+
+    #[test]
+    fn the_model_is_the_name_of_the_first_cpu() {
+        let cpuinfo = "model\t\t: 2\nmodel name\t: AMD EPYC\nmodel name\t: other\n";
+        assert_eq!(model_in(cpuinfo).as_deref(), Some("AMD EPYC"));
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod backup;
 mod catalog;
 mod change;
 mod cluster;
+mod commands;
 mod containers;
 mod counted;
 mod cpu;
@@ -35,6 +36,7 @@ mod packet;
 mod policy;
 mod profile;
 mod reference;
+mod release;
 mod report;
 mod restart;
 mod rounds;
@@ -45,6 +47,7 @@ mod vip;
 mod volume;
 
 use std::io::Write;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -73,6 +76,12 @@ struct Arguments {
     /// Also print the CPU time per operation by function, for measurements of traffic, `packet-ns` and `dns`.
     #[arg(long)]
     profile: bool,
+    /// Number of services in the large cluster of `commands`.
+    #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u16).range(20..=4000))]
+    services: u16,
+    /// Also run each measurement with the programs of another release in this directory. `cargo xtask bench --last-release` builds them.
+    #[arg(long, value_name = "DIRECTORY")]
+    against: Option<PathBuf>,
     /// Run a benchmark's server.
     #[arg(long, hide = true, exclusive = true)]
     respond: bool,
@@ -87,6 +96,8 @@ struct Effort {
     window: Duration,
     /// Whether each way is used once more, to print its profile.
     profiles: bool,
+    /// Services in the large cluster of `commands`.
+    services: u16,
 }
 
 fn main() -> ExitCode {
@@ -113,6 +124,7 @@ fn run(arguments: &Arguments) -> Result<()> {
         rounds: usize::from(arguments.rounds),
         window: Duration::from_secs_f64(arguments.seconds),
         profiles: arguments.profile,
+        services: arguments.services,
     };
     let names = match arguments.names.as_slice() {
         [] => Measurement::value_variants(),
@@ -123,11 +135,19 @@ fn run(arguments: &Arguments) -> Result<()> {
     for name in names {
         let rows = measurement::run(*name, &effort);
         let finished = labs::finish();
+        let name = name.to_possible_value().unwrap_or_default();
         match rows {
-            Ok(rows) => print(&rows, arguments)?,
+            Ok(rows) => {
+                print(&rows, arguments)?;
+                if let Some(directory) = &arguments.against {
+                    print(
+                        &release::compare(directory, name.get_name(), &rows, &effort)?,
+                        arguments,
+                    )?;
+                }
+            }
             // A whole run takes an hour: the other measurements are still wanted.
             Err(error) => {
-                let name = name.to_possible_value().unwrap_or_default();
                 progress(&format!("{}: {error:#}", name.get_name()));
                 failed.push(name.get_name().to_owned());
             }
@@ -145,8 +165,9 @@ fn print(rows: &[Row], arguments: &Arguments) -> Result<()> {
     if !arguments.json {
         return Ok(write!(out, "{}", report::table(rows))?);
     }
+    let cpu = cpu::model();
     for row in rows {
-        writeln!(out, "{}", serde_json::to_string(row)?)?;
+        writeln!(out, "{}", report::json(row, cpu.as_deref())?)?;
     }
     Ok(())
 }

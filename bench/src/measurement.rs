@@ -6,9 +6,9 @@ use clap::ValueEnum;
 use crate::report::Row;
 use crate::traffic::Work;
 use crate::{
-    Effort, backup, catalog, change, cluster, containers, counted, dns, encrypted, failover, flat,
-    flows, gossip, ingress, load, managers, masquerade, migrate, multicast, observe, overlay,
-    packet, policy, restart, scale, vip, volume,
+    Effort, backup, catalog, change, cluster, commands, containers, counted, dns, encrypted,
+    failover, flat, flows, gossip, ingress, load, managers, masquerade, migrate, multicast,
+    observe, overlay, packet, policy, restart, scale, vip, volume,
 };
 
 /// A measurement.
@@ -98,6 +98,8 @@ pub(crate) enum Measurement {
     ClusterScale,
     /// One manager with up to 2,000 simulated nodes and 100,000 tasks.
     Nodes,
+    /// CPU time of each command of netctl and Docker's client beside 2,000 services, against 20.
+    Commands,
     /// Containers that start in a second on one node.
     Containers,
     /// A container that does nothing and is removed, against dockerd.
@@ -168,6 +170,7 @@ pub(crate) fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>>
         Measurement::ManagerRestart => managers::restart(effort),
         Measurement::ClusterScale => scale::run(effort),
         Measurement::Nodes => scale::nodes::run(effort),
+        Measurement::Commands => commands::run(effort),
         Measurement::Containers => containers::starts(effort),
         Measurement::Run => containers::run(effort),
         Measurement::Pull => containers::pull(effort),

@@ -50,6 +50,17 @@ impl Row {
     }
 }
 
+/// A row as a line of JSON, with the model of the CPU: figures of different machines cannot be compared.
+pub(crate) fn json(row: &Row, cpu: Option<&str>) -> serde_json::Result<String> {
+    #[derive(Serialize)]
+    struct Line<'a> {
+        #[serde(flatten)]
+        row: &'a Row,
+        cpu: Option<&'a str>,
+    }
+    serde_json::to_string(&Line { row, cpu })
+}
+
 /// Lowest and highest.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Spread {
@@ -152,11 +163,11 @@ mod tests {
 
     #[test]
     fn json_has_the_keys_that_scripts_rely_on() {
-        let text = serde_json::to_string(&row()).unwrap();
+        let text = json(&row(), Some("EPYC")).unwrap();
         assert_eq!(
             text,
             "{\"name\":\"vip-crr\",\"variant\":\"packet\",\"ours\":10000.0,\"peer\":\"direct\",\
-             \"peer_value\":10500.0,\"ratio\":0.96,\"unit\":\"1/s\",\"cpu_ns_per_op\":100000.0}"
+             \"peer_value\":10500.0,\"ratio\":0.96,\"unit\":\"1/s\",\"cpu_ns_per_op\":100000.0,\"cpu\":\"EPYC\"}"
         );
     }
 

@@ -130,7 +130,7 @@ fn ready_nodes(lab: &Lab) -> usize {
         .count()
 }
 
-fn create_all(socket: &FilePath, services: &[Value]) -> Result<()> {
+pub(super) fn create_all(socket: &FilePath, services: &[Value]) -> Result<()> {
     let create = |all: &[Value]| {
         let mut all = all.iter();
         all.try_for_each(|it| api::create(socket, "services", it).map(drop))

@@ -96,7 +96,8 @@ enum Task {
     /// Measures netd and comparable systems in the same run (as root), with optimised binaries.
     ///
     /// Names select measurements (default: all); `--json` prints one object per line. `--vm encrypted`
-    /// measures on Debian's kernel in an emulated machine, with its WireGuard and IPsec.
+    /// measures on Debian's kernel in an emulated machine, with its WireGuard and IPsec. `--last-release` also
+    /// builds the release before, and runs each measurement with it.
     Bench(Passed),
     /// Writes the results in docs/benchmarks.jsonl into the table and the chart of docs/benchmarks.md.
     Figures,
@@ -179,8 +180,16 @@ fn execute(task: Task) -> Result<ExitCode> {
             arguments.retain(|it| it != "--vm");
             vm::bench(&workspace, &arguments)?;
         }
-        Task::Bench(passed) => {
+        Task::Bench(mut passed) => {
             setup::peers(&workspace, &passed.arguments)?;
+            if let Some(flag) = passed
+                .arguments
+                .iter_mut()
+                .find(|word| *word == "--last-release")
+            {
+                let programs = testing::earlier::ensure_optimised(&workspace, &setup::lab()?)?;
+                *flag = format!("--against={}", programs.display());
+            }
             lab(&workspace, Profile::Release, &["bench"], passed)?;
         }
     }

@@ -44,7 +44,7 @@ pub(crate) fn tests(workspace: &Workspace) -> Result<Toolchain> {
 pub(crate) fn peers(workspace: &Workspace, arguments: &[String]) -> Result<()> {
     let tools = host::peers(arguments);
     host::ensure(&[host::LAB, &tools].concat())?;
-    if host::has_dockerd(&tools) {
+    if host::has_dockerd(&tools) || arguments.iter().any(|name| name == "commands") {
         docker_client(workspace)?;
     }
     if tools.contains(&host::CHROMIUM) {

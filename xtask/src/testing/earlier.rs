@@ -1,13 +1,13 @@
-//! Builds the daemons of the release before, from which a test upgrades a cluster.
+//! Builds the programs of the release before: a test upgrades a cluster from them, and benchmarks have them as a peer.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use toml::{Table, Value};
 
 use super::Request;
-use crate::binaries::{Profile, TEST_FEATURES};
+use crate::binaries::{self, Profile, TEST_FEATURES};
 use crate::object;
 use crate::process::{cargo, command, output, run, run_cargo, say};
 use crate::setup::Toolchain;
@@ -52,6 +52,31 @@ pub(super) fn ensure(
         say(&format!("this clone lacks the release {RELEASE}"));
     }
     Ok(Some(directory))
+}
+
+/// Builds the release with its own optimised profile and its benchmarks, and returns the directory of its programs.
+///
+/// # Errors
+/// When the clone lacks its commit, or it cannot be built.
+pub(crate) fn ensure_optimised(workspace: &Workspace, toolchain: &Toolchain) -> Result<PathBuf> {
+    // A tree of its own: that of the tests has other profiles in its manifest.
+    let release = Workspace::at(
+        workspace
+            .target()
+            .join("earlier")
+            .join(format!("{RELEASE}-release")),
+    );
+    let programs = Profile::Release.directory(&release);
+    let mut names = PROGRAMS.iter().chain(&["netd-lab", "netd-bench"]);
+    if !names.all(|name| programs.join(name).is_file()) {
+        ensure!(
+            extract(workspace, RELEASE, release.root())?,
+            "this clone lacks the release {RELEASE}"
+        );
+        say(&format!("build: the release {RELEASE}, with optimisations"));
+        binaries::build(&release, toolchain, Profile::Release)?;
+    }
+    Ok(programs)
 }
 
 /// Writes the sources of a commit; false if the clone lacks it.

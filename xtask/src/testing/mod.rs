@@ -1,7 +1,7 @@
 //! Runs the tests of all packages, and counts the passed, failed and skipped ones. Mutants and
 //! virtual machines run single test programs instead, by [`program`].
 
-mod earlier;
+pub(crate) mod earlier;
 mod nextest;
 mod outcome;
 mod pool;
