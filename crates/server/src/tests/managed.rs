@@ -1,5 +1,7 @@
 //! Tests of the manager API against a real single-node cluster.
 
+mod growth;
+mod lists;
 mod stack;
 
 use api::DataKind::{Config, Secret};

@@ -125,6 +125,7 @@ pub(super) enum Kernel {
 pub(super) struct Node {
     dir: TempDir,
     pub(super) client: Client,
+    pub(super) this: crate::ThisNode,
     state: watch::Sender<Arc<State>>,
     /// The agent answers nothing while this is locked.
     pub(super) busy: Arc<tokio::sync::Mutex<()>>,
@@ -173,16 +174,18 @@ impl Node {
             accepts_certificates: false,
             runtime: tokio::runtime::Handle::current(),
         });
-        let (stop, stopped) = oneshot::channel();
+        let this = crate::ThisNode::new(agent);
+        let ((stop, stopped), served) = (oneshot::channel(), this.clone());
         let serving = tokio::spawn(async move {
             let stopped = async {
                 let _ = stopped.await;
             };
-            server.serve(crate::ThisNode::new(agent), stopped).await;
+            server.serve(served, stopped).await;
         });
         Self {
             dir,
             client: Client::new(socket),
+            this,
             state,
             busy,
             stop: Some(stop),

@@ -174,7 +174,7 @@ fn assert_lookup_failed<T: std::fmt::Debug>(answer: Result<T, ClientError>) {
 }
 
 /// A cluster whose format has been raised.
-async fn start() -> Cluster {
+pub(super) async fn start() -> Cluster {
     let cluster = Cluster::start().await;
     let is_raised = || async { cluster.manager.state().format() == formats::Format::NEWEST };
     cluster.until(is_raised).await;
