@@ -32,7 +32,7 @@ fn removed_objects_are_restored_within_seconds() -> Result<()> {
         (vec!["ip", "route", "flush", "proto", "110"], "route to"),
     ] {
         command::run_inside(&namespace, damage[0], &damage[1..])?;
-        wait::until(Duration::from_secs(10), reported, || {
+        wait::until(Duration::from_secs(20), reported, || {
             let status = lab.ask("n1", "status").unwrap_or_default();
             status["Audit"]["Recent"].to_string().contains(reported)
         })?;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use abi::FirewallState;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::timeout;
+use tokio::time::timeout_at;
 
 pub use self::kind::FirewallKind;
 use crate::kernel::bpf::{FirewallMaps, NetfilterPrograms, TableError, now_ns};
@@ -85,7 +85,7 @@ impl Observer {
     /// Ends if the kernel's notifications fail.
     async fn run(mut self, mut chains: Notifications) {
         loop {
-            let is_announced = match timeout(INTERVAL, chains.changed()).await {
+            let is_announced = match timeout_at(tick::next(INTERVAL), chains.changed()).await {
                 Ok(None) => return,
                 outcome => outcome.is_ok(),
             };

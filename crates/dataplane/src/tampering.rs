@@ -1,7 +1,7 @@
 //! Detects within seconds that another program has changed netd's objects on the node.
 //!
-//! The kernel reports changes of nftables, interfaces, addresses, routes and tc filters. It does
-//! not report programs detached from a tcx link or the cgroup, nor changed sysctls: those are
+//! The kernel reports changes of nftables, interfaces, addresses, routes, tc filters and forwarding.
+//! It does not report programs detached from a tcx link or the cgroup, nor other sysctls: those are
 //! polled. Tasks' namespaces and map contents are only checked by audits.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,9 +23,11 @@ use crate::tables::LinkRef;
 use crate::watch::{link_index, link_name};
 
 /// Polling interval for sysctls, and the shortest for programs.
-const INTERVAL: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(10);
+/// Polling interval for the one setting on which the paths of packets depend.
+const BRIDGE_INTERVAL: Duration = Duration::from_secs(1);
 /// Programs that are polled in each interval, on average: a task has three, and each takes several system calls.
-const PROGRAMS_PER_INTERVAL: usize = 32;
+const PROGRAMS_PER_INTERVAL: usize = 320;
 /// Debounce time: a table is removed chain by chain.
 const SETTLE: Duration = Duration::from_millis(50);
 
@@ -78,7 +80,6 @@ impl Expected {
             present.is_some_and(|present| present != *value)
         };
         self.sysctls.iter().any(differs)
-            || self.host.bridges_call_netfilter != bridges_call_netfilter()
     }
 }
 
@@ -104,6 +105,7 @@ pub struct Tampering {
     /// The comparison that a pass has interrupted.
     unfinished: Option<Cause>,
     poll_due: Instant,
+    bridge_due: Instant,
     polls: usize,
     backoff: Backoff,
 }
@@ -130,6 +132,7 @@ struct Network {
 #[derive(Clone, Copy, Debug)]
 enum Cause {
     Time,
+    Bridge,
     Table,
     Filter,
     Network,
@@ -148,11 +151,18 @@ impl Tampering {
             baseline: None,
             unfinished: None,
             polls: 0,
-            poll_due: Instant::now() + INTERVAL,
+            poll_due: tick::next(INTERVAL),
+            bridge_due: tick::next(BRIDGE_INTERVAL),
             names,
             pins,
             backoff: Backoff::default(),
         })
+    }
+
+    /// Sets the time until the next poll.
+    #[cfg(test)]
+    pub(crate) fn poll_in(&mut self, seconds: u64) {
+        self.poll_due = Instant::now() + Duration::from_secs(seconds);
     }
 
     /// Waits until another program has changed something, with increasing delays while this
@@ -216,6 +226,7 @@ impl Tampering {
                 }
                 Some(cause) = std::future::ready(self.unfinished) => cause,
                 () = sleep_until(self.poll_due) => Cause::Time,
+                () = sleep_until(self.bridge_due) => Cause::Bridge,
                 report = self.table.changed() => report.map(|()| Cause::Table)?,
                 report = self.filter.changed() => report.map(|()| Cause::Filter)?,
                 report = self.network.changed() => report.map(|()| Cause::Network)?,
@@ -224,7 +235,7 @@ impl Tampering {
             self.unfinished = Some(cause).filter(|it| matches!(it, Cause::Table | Cause::Filter));
             let differs = match cause {
                 Cause::Time => {
-                    (self.poll_due, self.polls) = (Instant::now() + INTERVAL, self.polls + 1);
+                    (self.poll_due, self.polls) = (tick::next(INTERVAL), self.polls + 1);
                     let rounds = baseline
                         .expected
                         .programs
@@ -233,6 +244,10 @@ impl Tampering {
                         .max(1);
                     baseline.expected.has_other_settings()
                         || self.polls.is_multiple_of(rounds) && self.lacks_programs(baseline)
+                }
+                Cause::Bridge => {
+                    self.bridge_due = tick::next(BRIDGE_INTERVAL);
+                    baseline.expected.host.bridges_call_netfilter != bridges_call_netfilter()
                 }
                 Cause::Table => {
                     sleep(SETTLE).await;
@@ -249,6 +264,7 @@ impl Tampering {
                     sleep(SETTLE).await;
                     let now = self.read_network().await;
                     now.is_ok_and(|now| baseline.network.has_lost(&now))
+                        || baseline.expected.has_other_settings()
                         || self.lacks_programs(baseline)
                 }
             };

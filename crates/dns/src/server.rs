@@ -15,6 +15,7 @@ mod datagrams;
 pub mod holder;
 mod kept;
 mod lookup;
+mod mounts;
 mod names;
 mod observer;
 mod resolvers;

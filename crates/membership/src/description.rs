@@ -19,7 +19,7 @@ use super::encryption::tunnel_end;
 use node::agent::{AssignedObject, State};
 
 const BILLION: u64 = 1_000_000_000;
-/// Minimum time between two observations of the host's addresses and routes.
+/// Time between two observations of the host's addresses and routes.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum pause after an observation, as a multiple of its duration: some hosts have a million routes.
 const PAUSE_FACTOR: u32 = 100;
@@ -162,7 +162,7 @@ pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receive
         let now = Instant::now();
         if due <= now {
             context.observe_host().await;
-            due = now + INTERVAL.max(now.elapsed() * PAUSE_FACTOR);
+            due = tick::next(INTERVAL).max(now + now.elapsed() * PAUSE_FACTOR);
             context.observe_runtime().await;
         }
         let state = agent.borrow_and_update().clone();

@@ -73,7 +73,7 @@ async fn terms(manager: &Manager, publish: &impl Fn(&str, &str)) {
 async fn quorum(manager: &Manager, publish: &impl Fn(&str, &str)) {
     let mut had_quorum = true;
     loop {
-        sleep(QUORUM_TEST).await;
+        sleep(tick::delay(QUORUM_TEST)).await;
         let has_quorum = matches!(timeout(QUORUM_TEST, manager.latest()).await, Ok(Ok(_)));
         match (had_quorum, has_quorum) {
             (true, false) => publish("quorum-lost", "has no quorum: it accepts no changes"),

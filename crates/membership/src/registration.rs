@@ -22,7 +22,7 @@ pub(super) async fn keep(context: Arc<NodeContext>) {
         reconcile(&context, store).await;
         tokio::select! {
             _ = manager.changed() => {}
-            () = sleep(POLL), if is_manager => {}
+            () = sleep(tick::delay(POLL)), if is_manager => {}
         }
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 /// Time between two looks at the directory of the volumes.
-const POLL: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_secs(1);
 /// Looks after a change of that directory which list it: a volume gets its files and labels after its name.
 const LISTINGS: u32 = 4;
 /// Maximum size of a report in bytes: half of what a message of a session may have.
@@ -39,7 +39,7 @@ pub(super) fn watch(store: Volumes) -> mpsc::Receiver<BTreeSet<String>> {
                     last = Some(names);
                 }
             }
-            sleep(POLL).await;
+            sleep(if due > 0 { POLL / 2 } else { tick::delay(POLL) }).await;
         }
     });
     receiver

@@ -26,7 +26,7 @@ use runtime::{CopyState, VolumeError, Volumes};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::sleep;
 use tracing::warn;
 
 use node::containers::Containers;
@@ -179,8 +179,7 @@ impl Keeper {
 
     async fn run(mut self) {
         let mut assignments = self.context.assignments.clone();
-        let mut repeat = interval(REPEAT);
-        repeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut repeat = tick::interval(REPEAT);
         loop {
             let is_idle = self.found.1 == 0
                 && self.known_data.is_empty()

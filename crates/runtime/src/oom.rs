@@ -17,7 +17,7 @@ static HOST_KILLS: LazyLock<watch::Receiver<Option<u64>>> = LazyLock::new(|| {
     let (sender, receiver) = watch::channel(host_kills());
     thread::spawn(move || {
         loop {
-            thread::sleep(INTERVAL);
+            thread::sleep(tick::delay(INTERVAL));
             let now = host_kills();
             sender.send_if_modified(|it| std::mem::replace(it, now) != now);
         }

@@ -288,13 +288,15 @@ fn follow_file(config: &Config) -> Result<Option<Watch>> {
 async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), swim::Ended> {
     let audit_trigger = agent.audit_trigger();
     let mut audit_reports = agent.audit_reports();
-    let mut garbage = time::interval(GARBAGE_INTERVAL);
-    garbage.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut garbage = tick::interval(GARBAGE_INTERVAL);
     let mut loads = time::interval(LOADS_INTERVAL);
     loads.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut watchdog = time::interval(supervisor::watchdog().unwrap_or(NEVER));
+    // The first round also removes the loads that an earlier netd has left.
+    let mut has_loads = true;
     loop {
         let next = agent.next();
+        has_loads |= agent.compares_loads();
         tokio::select! {
             biased;
             _ = inputs.terminate.recv() => return Ok(()),
@@ -317,7 +319,7 @@ async fn drive(agent: &mut NodeAgent, inputs: &mut Inputs) -> Result<(), swim::E
             Ok(()) = audit_reports.changed() => agent.finish_audit().await,
             () = time::sleep_until(next) => agent.pass().await,
             _ = garbage.tick() => agent.collect_garbage().await,
-            _ = loads.tick() => agent.share_loads().await,
+            _ = loads.tick(), if has_loads && agent.has_peers() => has_loads = !agent.share_loads().await,
             request = inputs.drains.recv() => match request {
                 Some(request) => agent.drain(request),
                 None => {

@@ -445,11 +445,12 @@ impl NodeAgent {
     }
 
     /// Publishes this node's backend loads, and writes those of other nodes to the kernel.
-    pub(super) async fn share_loads(&mut self) {
+    /// Returns whether nothing is left to share.
+    pub(super) async fn share_loads(&mut self) -> bool {
         let (Some(peers), Some(dataplane), Some(topology)) =
             (&mut self.peers, &mut self.dataplane, &self.current)
         else {
-            return;
+            return false;
         };
         let shared = match dataplane.loads_of(&peers.shared_backends(topology)) {
             Ok(loads) => {
@@ -463,9 +464,20 @@ impl NodeAgent {
             }
             Err(error) => Err(error),
         };
-        if let Err(error) = shared {
-            warn!(error = model::chain(&error), "loads are not shared");
+        if let Err(error) = &shared {
+            warn!(error = model::chain(error), "loads are not shared");
         }
+        shared.is_ok() && !self.compares_loads()
+    }
+
+    pub(super) const fn has_peers(&self) -> bool {
+        self.peers.is_some()
+    }
+
+    /// Whether a service needs the loads of other nodes.
+    pub(super) fn compares_loads(&mut self) -> bool {
+        let both = self.peers.as_mut().zip(self.current.as_ref());
+        both.is_some_and(|(peers, topology)| !peers.shared_backends(topology).is_empty())
     }
 
     /// Takes a request for the next pass. Its caller may have stopped waiting.

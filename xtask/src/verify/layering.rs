@@ -87,6 +87,11 @@ const LAYERS: &[Layer] = &[
         foreign: Foreign::Only(&["rustix"]),
     },
     Layer {
+        package: "netd-tick",
+        ours: &[],
+        foreign: Foreign::Only(&["tokio"]),
+    },
+    Layer {
         package: "netd-templates",
         ours: &[],
         foreign: Foreign::Only(&["gtmpl-ng", "regex", "serde_json"]),
@@ -113,12 +118,18 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "netd-raft",
-        ours: &["netd-control", "netd-formats", "netd-model"],
+        ours: &["netd-control", "netd-formats", "netd-model", "netd-tick"],
         foreign: Foreign::AllBut(SOCKETS),
     },
     Layer {
         package: "netd-rpc",
-        ours: &["netd-control", "netd-formats", "netd-model", "netd-raft"],
+        ours: &[
+            "netd-control",
+            "netd-formats",
+            "netd-model",
+            "netd-raft",
+            "netd-tick",
+        ],
         foreign: Foreign::AllBut(KERNEL),
     },
     Layer {
@@ -128,7 +139,7 @@ const LAYERS: &[Layer] = &[
     },
     Layer {
         package: "netd-dataplane",
-        ours: &["netd-abi", "netd-model", "netd-mounts"],
+        ours: &["netd-abi", "netd-model", "netd-mounts", "netd-tick"],
         foreign: Foreign::AllBut(&["axum", "clap", "hyper", "hyper-", "openraft", "toml"]),
     },
     Layer {
@@ -190,6 +201,7 @@ const LAYERS: &[Layer] = &[
             "netd-mounts",
             "netd-shim",
             "netd-templates",
+            "netd-tick",
         ],
         foreign: Foreign::AllBut(KERNEL),
     },
@@ -200,6 +212,7 @@ const LAYERS: &[Layer] = &[
             "netd-gossip",
             "netd-model",
             "netd-topology",
+            "netd-tick",
         ],
         foreign: Foreign::AllBut(KERNEL),
     },
@@ -248,6 +261,7 @@ const LAYERS: &[Layer] = &[
             "netd-runtime",
             "netd-tunnel",
             "netd-topology",
+            "netd-tick",
         ],
         foreign: Foreign::AllBut(SOCKETS),
     },
@@ -295,6 +309,7 @@ const LAYERS: &[Layer] = &[
             "netd-server",
             "netd-tunnel",
             "netd-topology",
+            "netd-tick",
         ],
         foreign: Foreign::AllBut(KERNEL),
     },

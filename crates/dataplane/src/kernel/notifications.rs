@@ -11,8 +11,8 @@ use super::netlink::PROTOCOL;
 use crate::names;
 
 /// `RTNLGRP_LINK`, `RTNLGRP_TC`, `RTNLGRP_IPV4_IFADDR`, `RTNLGRP_IPV4_ROUTE`,
-/// `RTNLGRP_IPV6_IFADDR`, `RTNLGRP_IPV6_ROUTE` of linux/rtnetlink.h.
-const NETWORK: [u32; 6] = [1, 4, 5, 7, 9, 11];
+/// `RTNLGRP_IPV6_IFADDR`, `RTNLGRP_IPV6_ROUTE`, `RTNLGRP_IPV4_NETCONF`, `RTNLGRP_IPV6_NETCONF` of linux/rtnetlink.h.
+const NETWORK: [u32; 8] = [1, 4, 5, 7, 9, 11, 24, 25];
 /// `NFNLGRP_NFTABLES` of linux/netfilter/nfnetlink.h.
 const NFTABLES: [u32; 1] = [7];
 
@@ -23,6 +23,11 @@ const DELETE_ADDRESS: u16 = 21;
 const DELETE_ROUTE: u16 = 25;
 const DELETE_QDISC: u16 = 37;
 const DELETE_FILTER: u16 = 45;
+const NEW_NETCONF: u16 = 80;
+
+/// The value of the first attribute after `struct netconfmsg`, the interface, and `NETCONFA_IFINDEX_ALL` of linux/netconf.h.
+const NETCONF_INTERFACE: std::ops::Range<usize> = 8..12;
+const ALL_INTERFACES: [u8; 4] = (-1_i32).to_ne_bytes();
 
 /// `struct ifinfomsg`, and the attribute with the interface name.
 const LINK_HEADER: usize = 16;
@@ -43,7 +48,7 @@ pub(crate) struct Notifications {
 
 impl Notifications {
     /// Subscribes to removed or changed interfaces, addresses, routes and tc filters that may be
-    /// netd's, in the namespace of the process. Must be called inside a tokio runtime.
+    /// netd's, and to the host's forwarding, in the namespace of the process. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// When the kernel rejects the subscription.
@@ -57,6 +62,7 @@ impl Notifications {
                 Some(&(PROTOCOL | libc::RTPROT_KERNEL))
             ),
             DELETE_ADDRESS | DELETE_QDISC | DELETE_FILTER => true,
+            NEW_NETCONF => body.get(NETCONF_INTERFACE) == Some(&ALL_INTERFACES),
             _ => false,
         })
     }

@@ -2,7 +2,8 @@
 //! down. netd starts it from its own binary; it outlives netd, and passes the sockets to the next
 //! netd that connects. It keeps answering until that netd takes over, task by task.
 //!
-//! It ends when it has nothing to hold: namespaces that are gone take their sockets with them.
+//! It ends when it has nothing to hold: namespaces that are gone take their sockets with them. While netd is
+//! connected, netd reports those, and the holder sleeps.
 
 mod answers;
 mod client;
@@ -76,7 +77,7 @@ impl Holder {
                 (false, false) if self.held.is_empty() => Next::End,
                 (false, _) => Next::GoOn,
             };
-            if self.looked.elapsed() >= LOOK {
+            if self.netd.is_none() && self.looked.elapsed() >= LOOK {
                 self.held.look();
                 self.looked = Instant::now();
             }
@@ -100,7 +101,7 @@ impl Holder {
             tv_nsec: 0,
         };
         let mut waiting = [PollFd::new(caller, PollFlags::IN)];
-        match poll(&mut waiting, Some(&look)) {
+        match poll(&mut waiting, self.netd.is_none().then_some(&look)) {
             Err(rustix::io::Errno::INTR) => Ok(false),
             called => Ok(called? > 0),
         }

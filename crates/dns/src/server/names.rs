@@ -63,10 +63,11 @@ impl Names {
         let shared = Arc::clone(&counters);
         let reports = observer.as_ref().map(|it| it.reports.clone());
         let holder = holder::Client::new(instance, node.clone(), upstream.clone(), reports);
+        let has_gone = holder.notifier();
         let serve = move || {
             let mut context = ServerContext::new(&upstream, shared);
             context.observer = observer;
-            if let Err(error) = thread::run(received, Views::Live(heard), context) {
+            if let Err(error) = thread::run(received, Views::Live(heard), context, has_gone) {
                 warn!(%error, "tasks' names are not served");
             }
         };

@@ -13,7 +13,7 @@ use dataplane::ResolverSockets;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::mpsc;
 use tokio::task::{self, AbortHandle, LocalSet};
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, sleep_until};
 use topology::TaskId;
 use tracing::warn;
 
@@ -21,11 +21,11 @@ use super::client::{Client, ServerContext, Views};
 use super::datagrams::{self, Batch};
 use super::streams;
 
-/// How often one looks whether a namespace still is where it was. Its sockets keep it alive, and with it
-/// interfaces that are no longer needed.
+/// Shortest time between two looks whether namespaces still are where they were. Its sockets keep a namespace alive, and
+/// with it interfaces that are no longer needed.
 pub(super) const LOOK: Duration = Duration::from_secs(1);
-/// Namespaces in each look. Only one that another program deletes has to wait for its turn.
-const PER_LOOK: usize = 8;
+/// Longest time: the kernel announces the end of a mount, but not that of a path such as `/proc/PID/ns/net`.
+pub(super) const IDLE_LOOK: Duration = Duration::from_secs(10);
 
 /// A command for the server thread.
 #[derive(Debug)]
@@ -36,11 +36,12 @@ pub(super) enum ServerCommand {
     Leave(PathBuf),
 }
 
-/// Serves tasks until the command channel closes.
+/// Serves tasks until the command channel closes. Calls `has_gone` when another program has removed namespaces.
 pub(super) fn run(
     commands: mpsc::UnboundedReceiver<ServerCommand>,
     views: Views,
     context: ServerContext,
+    has_gone: impl Fn(),
 ) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -51,7 +52,7 @@ pub(super) fn run(
         batch: Rc::new(RefCell::new(Batch::new())),
         served: BTreeMap::new(),
     };
-    LocalSet::new().block_on(&runtime, tasks.follow(commands));
+    LocalSet::new().block_on(&runtime, tasks.follow(commands, has_gone));
     Ok(())
 }
 
@@ -65,18 +66,31 @@ struct ServedTasks {
 }
 
 impl ServedTasks {
-    async fn follow(mut self, mut commands: mpsc::UnboundedReceiver<ServerCommand>) {
-        let (mut looks, mut unseen) = (interval(LOOK), Vec::new());
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    async fn follow(
+        mut self,
+        mut commands: mpsc::UnboundedReceiver<ServerCommand>,
+        has_gone: impl Fn(),
+    ) {
+        let mut mounts = super::mounts::changes();
+        let (mut due, mut earliest) = (tick::next(IDLE_LOOK), Instant::now());
         loop {
             let command = tokio::select! {
                 command = commands.recv() => command,
-                _ = looks.tick(), if !self.served.is_empty() => {
-                    self.leave_gone(&mut unseen);
+                Ok(()) = mounts.changed(), if due > earliest => {
+                    due = earliest;
+                    continue;
+                }
+                () = sleep_until(due), if !self.served.is_empty() => {
+                    if self.leave_gone() {
+                        has_gone();
+                    }
+                    (due, earliest) = (tick::next(IDLE_LOOK), Instant::now() + LOOK);
                     continue;
                 }
             };
-            let Some(command) = command else { return };
+            let Some(command) = command else {
+                return;
+            };
             match command {
                 ServerCommand::Serve(task, sockets) => {
                     self.leave(&task.namespace);
@@ -94,20 +108,12 @@ impl ServedTasks {
         before.inspect(|(serving, _)| serving.abort());
     }
 
-    /// Looks at the next namespaces of a round, and leaves those that are gone or replaced.
-    fn leave_gone(&mut self, unseen: &mut Vec<PathBuf>) {
-        if unseen.is_empty() {
-            unseen.extend(self.served.keys().cloned());
-        }
-        for namespace in unseen.split_off(unseen.len().saturating_sub(PER_LOOK)) {
-            if self
-                .served
-                .get(&namespace)
-                .is_some_and(|(_, known)| *known != identity(&namespace))
-            {
-                self.leave(&namespace);
-            }
-        }
+    /// Leaves the namespaces that are gone or replaced; returns whether there were any.
+    fn leave_gone(&mut self) -> bool {
+        let gone = self
+            .served
+            .extract_if(.., |namespace, (_, known)| *known != identity(namespace));
+        gone.map(|(_, (serving, _))| serving.abort()).count() > 0
     }
 
     fn serve(&self, task: TaskId, sockets: ResolverSockets) -> AbortHandle {

@@ -112,7 +112,7 @@ pub(crate) async fn keep(context: Arc<NodeContext>) {
             keeper.watch = keeper.process.watch();
         }
         tokio::select! {
-            () = sleep(pause), if !(is_unused && keeper.is_removed) => {}
+            () = sleep(tick::delay(pause)), if !(is_unused && keeper.is_removed) => {}
             _ = &mut keeper.watch, if !keeper.watch.is_terminated() => {}
             Ok(()) = keeper.wanted.changed() => {}
             Ok(()) = keeper.key.changed() => {}

@@ -160,11 +160,15 @@ fn foreign_changes_are_detected_and_own_passes_ignored() {
         for damage in [
             format!("nft delete table inet {}", dataplane.names.table()),
             format!("ip link set {link} down"),
+            "sysctl -qw net.ipv4.ip_forward=0".to_owned(),
             format!("rm {}/links/from_uplink-{uplink}", pins.display()),
         ] {
+            tampering.poll_in(0);
             let quiet = timeout(Duration::from_millis(1500), tampering.changed());
             assert!(quiet.await.is_err(), "before {damage}");
             run(&damage);
+            // The kernel announces all other changes.
+            tampering.poll_in(if damage.starts_with("rm ") { 0 } else { 3600 });
             let noticed = timeout(Duration::from_secs(10), tampering.changed());
             assert_eq!(noticed.await, Ok(Some(())), "{damage}");
             assert_eq!(dataplane.audit(&full).await.unwrap().repaired.len(), 1);

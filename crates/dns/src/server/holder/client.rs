@@ -28,7 +28,7 @@ use super::held::Held;
 use super::message::{self, Message};
 use super::saved::{self, Names};
 use crate::server::observer::Resolved;
-use crate::server::thread::LOOK;
+use crate::server::thread::{IDLE_LOOK, LOOK};
 
 /// Where holders are found.
 const DIRECTORY: &str = "/run/netd";
@@ -57,6 +57,8 @@ enum HolderCommand {
     Release(PathBuf),
     /// These names are in force, and the node has this one.
     Remember(NodeName, Arc<Index>),
+    /// Another program has removed namespaces.
+    Look,
 }
 
 impl Client {
@@ -80,7 +82,7 @@ impl Client {
             process: None,
             held: Held::default(),
             failed: None,
-            looked: Instant::now(),
+            look_due: Instant::now() + LOOK,
             node,
             upstream,
             reports,
@@ -115,6 +117,12 @@ impl Client {
         self.submit(HolderCommand::Remember(node, names));
     }
 
+    /// A function that has the sockets of removed namespaces released at once.
+    pub(crate) fn notifier(&self) -> impl Fn() + Send + use<> {
+        let commands = self.commands.clone();
+        move || drop(commands.send(HolderCommand::Look))
+    }
+
     /// Releases inherited sockets that are still unclaimed.
     pub(crate) fn release_left(&mut self) {
         let left = std::mem::take(&mut self.left);
@@ -138,8 +146,8 @@ struct Keeper {
     held: Held,
     /// When there was none to be had.
     failed: Option<Instant>,
-    /// When the holder was looked after.
-    looked: Instant,
+    /// When the holder and the namespaces are checked next.
+    look_due: Instant,
     /// This node.
     node: NodeName,
     /// The resolvers to ask instead of the node's own.
@@ -161,7 +169,10 @@ impl Keeper {
                     self.send(|holder| message::hold(holder, &namespace, &sockets));
                     self.held.insert(namespace, sockets);
                     self.ensure();
+                    // The holder may have answered this task until now.
+                    self.look_due = self.look_due.min(Instant::now() + LOOK);
                 }
+                Ok(HolderCommand::Look) => self.look_due = Instant::now(),
                 Ok(HolderCommand::Release(namespace)) => {
                     self.send(|holder| message::release(holder, &namespace));
                     self.held.take(&namespace);
@@ -173,7 +184,7 @@ impl Keeper {
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
             }
-            if self.looked.elapsed() >= LOOK {
+            if self.look_due <= Instant::now() {
                 self.look();
             }
             if self.due <= Instant::now() {
@@ -184,11 +195,12 @@ impl Keeper {
 
     /// Timeout for the next command.
     fn command_timeout(&self) -> Duration {
-        if self.unsaved.is_some() && self.holder.is_some() {
-            self.due.saturating_duration_since(Instant::now()).min(LOOK)
+        let due = if self.unsaved.is_some() && self.holder.is_some() {
+            self.due.min(self.look_due)
         } else {
-            LOOK
-        }
+            self.look_due
+        };
+        due.saturating_duration_since(Instant::now())
     }
 
     /// Saves the names only if a holder runs, because the holder removes the file.
@@ -228,8 +240,9 @@ impl Keeper {
 
     /// Looks whether the holder is there, and has one if it is needed.
     fn look(&mut self) {
-        self.looked = Instant::now();
-        self.held.look();
+        for namespace in self.held.look() {
+            self.send(|holder| message::release(holder, &namespace));
+        }
         if let Some(reports) = &self.reports {
             for answer in answers::take(&self.place) {
                 drop(reports.blocking_send(answer));
@@ -245,6 +258,12 @@ impl Keeper {
             saved::remove(&self.place);
         }
         self.ensure();
+        // Until the first names are saved, a holder still answers for the previous netd.
+        let is_settled = match self.holder {
+            Some(_) => self.saved.is_some(),
+            None => self.held.is_empty(),
+        };
+        self.look_due = Instant::now() + tick::delay(if is_settled { IDLE_LOOK } else { LOOK });
     }
 
     /// Has a holder if one is needed; after a failure not before some time has passed.

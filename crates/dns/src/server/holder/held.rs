@@ -42,9 +42,11 @@ impl Held {
         (identity(namespace) == Some(one.identity)).then_some(one.sockets)
     }
 
-    /// Lets go of those whose namespace is gone.
-    pub(crate) fn look(&mut self) {
-        self.0
-            .retain(|namespace, one| identity(namespace) == Some(one.identity));
+    /// Lets go of those whose namespace is gone, and returns these namespaces.
+    pub(crate) fn look(&mut self) -> Vec<PathBuf> {
+        let gone = self.0.extract_if(.., |namespace, one| {
+            identity(namespace) != Some(one.identity)
+        });
+        gone.map(|(namespace, _)| namespace).collect()
     }
 }

@@ -48,7 +48,7 @@ impl Serving {
             let mut context = ServerContext::new(&upstream, Arc::new(Counters::default()));
             context.observer = observer;
             // Without a thread queries wait, as they do without names.
-            let _ = thread::run(received, views, context);
+            let _ = thread::run(received, views, context, || {});
         };
         let thread = std::thread::Builder::new().name("dns".to_owned());
         thread.spawn(serve).ok()?;

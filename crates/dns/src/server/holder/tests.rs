@@ -63,6 +63,19 @@ fn it_ends_by_itself_when_the_last_namespace_is_gone() {
 }
 
 #[test]
+fn a_look_names_the_namespaces_that_another_program_has_removed() {
+    let directory = tempfile::tempdir().unwrap();
+    let (namespace, mut held) = (directory.path().join("task"), Held::default());
+    std::fs::write(&namespace, "").unwrap();
+    let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
+    held.insert(namespace.clone(), ResolverSockets { udp, tcp });
+    assert!(held.look().is_empty());
+    std::fs::remove_file(&namespace).unwrap();
+    assert_eq!(held.look(), [namespace]);
+}
+
+#[test]
 fn one_that_was_killed_is_ended_by_removing_its_name() {
     let directory = tempfile::tempdir().unwrap();
     let place = directory.path().join("holder");
