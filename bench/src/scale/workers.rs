@@ -5,7 +5,7 @@
 use std::thread::{self, JoinHandle};
 
 use anyhow::Result;
-use control::{Assignment, Description, TaskState};
+use control::{Assignment, Description, HeartbeatPeriod, TaskState};
 use integration::lab::Lab;
 use integration::netns;
 use model::HostNetworks;
@@ -126,7 +126,7 @@ async fn join(
                 ));
             }
             received.send_modify(|it| it.failures += 1);
-            sleep(rpc::HEARTBEAT).await;
+            sleep(HeartbeatPeriod::SHORTEST.get()).await;
         }
     });
     Ok(())
@@ -139,7 +139,10 @@ async fn work(
     index: usize,
     received: &watch::Sender<Received>,
 ) -> Result<()> {
-    let (mut heartbeat, mut repeat) = (rpc::heartbeats(), interval(node::worker::REPEAT));
+    let (mut heartbeat, mut repeat) = (
+        rpc::heartbeats(HeartbeatPeriod::SHORTEST),
+        interval(node::worker::REPEAT),
+    );
     loop {
         let statuses = tokio::select! {
             _ = heartbeat.tick() => {
@@ -149,6 +152,9 @@ async fn work(
             _ = repeat.tick() => Vec::from_iter(agent.all()),
             message = session.receiver.next() => {
                 let message = message?;
+                if let FromManager::Period(period) = message {
+                    heartbeat = session.receiver.set_period(period);
+                }
                 if !received.send_if_modified(|it| it.handle(index, message)) {
                     continue;
                 }

@@ -103,7 +103,7 @@ impl Assignment {
         {
             nodes.extend(
                 state
-                    .all::<Node>()
+                    .manager_nodes()
                     .filter(|node| is_manager(node))
                     .map(|node| node.id),
             );

@@ -4,14 +4,15 @@
 //! with the networks to encrypt, before it sends them tasks.
 
 pub(crate) mod automatic;
+pub(crate) mod keys;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use model::{Id, PublishMode};
 use serde::{Deserialize, Serialize};
 
-use crate::object::{Network, Node, Task, TunnelEnd};
+use crate::object::{Network, Task, TunnelEnd};
 use crate::state::State;
 
 /// Encryption settings that a node needs.
@@ -82,48 +83,18 @@ impl State {
         }
     }
 
-    /// Whether another version of the state has the same networks and settings, without comparing them: thousands of
-    /// nodes are to hear of changes.
-    #[must_use]
-    pub fn has_networks_of(&self, other: &Self) -> bool {
-        self.tables.networks.ptr_eq(&other.tables.networks)
-            && self.tables.clusters.ptr_eq(&other.tables.clusters)
-    }
-
-    /// The same for nodes.
+    /// Whether another version of the state has the same nodes, without comparing them.
     #[must_use]
     pub fn has_nodes_of(&self, other: &Self) -> bool {
         self.tables.nodes.ptr_eq(&other.tables.nodes)
     }
 
-    #[must_use]
-    pub fn encryption(&self) -> Encryption {
-        let networks = self.all::<Network>().filter(|it| self.encrypts(it));
-        let networks: BTreeSet<u32> = networks.filter_map(|it| Some(it.vni?.get())).collect();
-        if networks.is_empty() {
-            return Encryption::default();
-        }
-        let end = |node: &std::sync::Arc<Node>| {
-            let address = node.advertised();
-            let tunnel = node.description.tunnel()?;
-            (!address.is_unspecified()).then_some(EncryptingNode { address, tunnel })
-        };
-        // A node that has left may be back as another one, at the same address.
-        let mut nodes: BTreeMap<IpAddr, (_, EncryptingNode)> = BTreeMap::new();
-        for node in self.all::<Node>() {
-            let Some(end) = end(node) else { continue };
-            let rank = (node.is_present(), node.meta.created, node.id);
-            let known = nodes.get(&end.address);
-            if known.is_none_or(|(known, _)| *known < rank) {
-                nodes.insert(end.address, (rank, end));
-            }
-        }
-        let nodes = nodes.into_values().map(|(_, end)| end).collect();
-        Encryption {
-            networks,
-            nodes,
-            is_native: true,
-        }
+    /// The whole computation, against which tests compare differences.
+    #[cfg(test)]
+    pub(crate) fn encryption(&self) -> Encryption {
+        keys::EncryptionTracker::default()
+            .update(self)
+            .to_encryption()
     }
 }
 
@@ -132,10 +103,10 @@ mod tests {
     use model::spec::NetworkSpec;
 
     use super::*;
-    use crate::object::{Cluster, Meta, NodeState};
+    use crate::object::{Cluster, Meta, Node, NodeState};
     use crate::testing::World;
 
-    fn network(world: &mut World, number: u32, is_encrypted: bool) {
+    pub(super) fn network(world: &mut World, number: u32, is_encrypted: bool) {
         let mut spec = NetworkSpec::named(format!("net{number}").parse().unwrap());
         if is_encrypted {
             spec.encrypt(true);
@@ -204,6 +175,6 @@ mod tests {
         let all = BTreeSet::from([5000, 5001]);
         assert!(world.state.encryption().networks.is_superset(&all));
         let after = &world.state;
-        assert!(!after.has_networks_of(&before) && after.has_nodes_of(&before));
+        assert!(after.has_nodes_of(&before));
     }
 }

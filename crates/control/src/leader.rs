@@ -10,7 +10,7 @@ use crate::allocator::Allocator;
 use crate::ca_rotation;
 use crate::draft::Draft;
 use crate::enforcer::Enforcer;
-use crate::nodes::{Faults, GossipState, Nodes};
+use crate::nodes::{Faults, GossipState, Nodes, Silence};
 use crate::object::{Description, Kind, Object, Origin, TaskStatus};
 use crate::orchestrator;
 use crate::ownership::{self, Ownership};
@@ -95,6 +95,17 @@ impl Leader {
         self.nodes.handle_heartbeat(node, now)
     }
 
+    /// Handles the start of a contact: the node's heartbeats are in time until [`Self::handle_silence`] names the same
+    /// number. Returns whether that calls for a decision.
+    pub fn handle_contact(&mut self, node: Id, contact: u64, now: Time) -> bool {
+        self.nodes.handle_contact(node, contact, now)
+    }
+
+    /// Handles the end of a contact.
+    pub fn handle_silence(&mut self, node: Id, silence: Silence, now: Time) {
+        self.nodes.handle_silence(node, silence, now);
+    }
+
     pub fn handle_leave(&mut self, node: Id) {
         self.nodes.handle_leave(node);
     }
@@ -107,6 +118,12 @@ impl Leader {
     /// Handles the status of one of the node's tasks.
     pub fn handle_status(&mut self, node: Id, task: Id, status: TaskStatus) {
         self.reports.insert(node, task, status);
+    }
+
+    /// Whether a status would change nothing, as most of those that nodes repeat every minute.
+    #[must_use]
+    pub fn knows_status(&self, state: &State, node: Id, task: Id, status: &TaskStatus) -> bool {
+        self.reports.is_known(state, node, task, status)
     }
 
     /// Handles a change of the faults that this manager observes in a node.

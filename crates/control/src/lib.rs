@@ -69,13 +69,14 @@ pub use assignment::{Assignment, Difference};
 pub use constraint::meets;
 pub use draft::Draft;
 pub use encryption::automatic::{JoinObstacle, JoiningEnd, prepare_join};
+pub use encryption::keys::{EncryptionSnapshot, EncryptionTracker, KeyDifference};
 pub use encryption::{EncryptingNode, Encryption};
 pub use format9::left_ties_of_format_9;
 pub use keys::{GossipKey, GossipKeyRing};
 pub use leader::Leader;
 pub use model::spec::unnamed_volume;
 pub use new_tasks::takes_task;
-pub use nodes::{Faults, GossipState};
+pub use nodes::{Faults, GossipState, HeartbeatPeriod, Silence};
 pub use object::{
     ApiToken, Arrival, Attachment, BackupRecord, BackupSettings, Backups, BadGenericResource,
     Cluster, Config, Description, Edge, EndedRun, Endpoint, FloatingAddress, GenericResources,

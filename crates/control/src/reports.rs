@@ -7,6 +7,7 @@ use model::Id;
 use crate::draft::Draft;
 use crate::format9;
 use crate::object::{Task, TaskState, TaskStatus};
+use crate::state::State;
 use crate::time::Time;
 use crate::volumes::{ties, unnamed};
 
@@ -34,6 +35,19 @@ impl Reports {
             }
         }
         self.pending.insert((task, node), status);
+    }
+
+    /// Reports of tasks with mounts never count as known: they also keep the ties of a service current.
+    pub(crate) fn is_known(&self, state: &State, node: Id, task: Id, status: &TaskStatus) -> bool {
+        let is_same = |task: &Task| {
+            let container = task.spec.process.container.as_ref();
+            !is_newer(status, &task.status)
+                && container.is_none_or(|container| container.mounts.is_empty())
+        };
+        status.directories.is_empty()
+            && status.unnamed_volumes.is_empty()
+            && !self.pending.contains_key(&(task, node))
+            && state.get::<Task>(task).is_some_and(|task| is_same(task))
     }
 
     /// Commits statuses that are newer than the known ones. A report may be late, or from the task's previous node.
@@ -92,6 +106,24 @@ mod tests {
             state,
             ..TaskStatus::default()
         }
+    }
+
+    #[test]
+    fn a_repeated_status_is_known_unless_it_replaces_a_pending_one() {
+        let (mut world, mut reports) = (World::with_nodes(1), Reports::default());
+        let (node, id) = (Id::new(1), Id::new(20));
+        let mut one = task(20, &service(10, "web", 1), 1);
+        (one.node, one.status) = (Some(node), status(TaskState::Running));
+        world.put(one);
+        let is_known =
+            |reports: &Reports, state| reports.is_known(&world.state, node, id, &status(state));
+        assert!(is_known(&reports, TaskState::Running) && !is_known(&reports, TaskState::Failed));
+        let unhealthy = TaskStatus {
+            message: "unhealthy".to_owned(),
+            ..status(TaskState::Running)
+        };
+        reports.insert(node, id, unhealthy);
+        assert!(!is_known(&reports, TaskState::Running));
     }
 
     #[test]

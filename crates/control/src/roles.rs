@@ -29,13 +29,10 @@ pub enum Step {
 #[must_use]
 pub fn next_step(state: &State, members: &BTreeMap<u64, bool>, own: u64) -> Option<Step> {
     let node = |node: &Node| of_node(node, members, own);
-    if let Some(step) = state.all::<Node>().find_map(|it| node(it)) {
+    if let Some(step) = state.manager_nodes().find_map(|it| node(it)) {
         return Some(step);
     }
-    let is_known = |raft: u64| {
-        let mut managers = state.all::<Node>().filter_map(|it| it.manager.as_ref());
-        managers.any(|it| it.raft == raft)
-    };
+    let is_known = |raft: u64| state.managers().any(|manager| manager.raft == raft);
     // The node was removed, or has joined again with a new identifier.
     let unknown = members.keys().find(|it| **it != own && !is_known(**it));
     unknown.map(|raft| Step::RemoveMember(*raft))

@@ -18,6 +18,7 @@ mod find;
 mod index;
 mod keys;
 mod moment;
+mod nodes;
 #[cfg(test)]
 pub(crate) mod probe;
 mod recent;
@@ -37,6 +38,7 @@ pub struct State {
     tasks_on_nodes: OrdSet<(Id, Id)>,
     index: Index,
     recent: Recent,
+    nodes: nodes::NodeIndex,
     time: Time,
     format: Format,
 }
@@ -100,6 +102,10 @@ impl State {
         T::table(&self.tables).values().inspect(|_| {
             #[cfg(test)]
             probe::visit();
+            #[cfg(test)]
+            if T::KIND == Kind::Node {
+                crate::testing::visit_node();
+            }
         })
     }
 
@@ -349,7 +355,10 @@ impl State {
         }
         match object {
             Object::Cluster(_) => drop(self.tables.clusters.remove(&id)),
-            Object::Node(_) => drop(self.tables.nodes.remove(&id)),
+            Object::Node(node) => {
+                self.tables.nodes.remove(&id);
+                self.nodes.remove(node);
+            }
             Object::Network(_) => drop(self.tables.networks.remove(&id)),
             Object::Service(_) => drop(self.tables.services.remove(&id)),
             Object::Secret(_) => drop(self.tables.secrets.remove(&id)),
@@ -384,7 +393,10 @@ impl State {
         }
         match object {
             Object::Cluster(it) => drop(self.tables.clusters.insert(id, it.clone())),
-            Object::Node(it) => drop(self.tables.nodes.insert(id, it.clone())),
+            Object::Node(node) => {
+                self.tables.nodes.insert(id, node.clone());
+                self.nodes.insert(node);
+            }
             Object::Network(it) => drop(self.tables.networks.insert(id, it.clone())),
             Object::Service(it) => drop(self.tables.services.insert(id, it.clone())),
             Object::Secret(it) => drop(self.tables.secrets.insert(id, it.clone())),

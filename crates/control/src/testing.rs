@@ -36,6 +36,22 @@ impl Default for World {
     }
 }
 
+thread_local! {
+    static VISITED_NODES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+/// Counts a node that a scan or a decision visits.
+pub(crate) fn visit_node() {
+    VISITED_NODES.set(VISITED_NODES.get() + 1);
+}
+
+/// The number of visits of nodes during some work.
+pub(crate) fn visited_nodes(work: impl FnOnce()) -> usize {
+    let before = VISITED_NODES.get();
+    work();
+    VISITED_NODES.get() - before
+}
+
 /// A state without objects, as a leader has raised it.
 pub(crate) fn empty_state() -> State {
     let mut state = State::default();

@@ -18,6 +18,12 @@ impl Time {
         Self(self.0.saturating_add(millis))
     }
 
+    /// This time less a duration.
+    #[must_use]
+    pub fn before(self, time: Duration) -> Self {
+        Self(self.0.saturating_sub(Self(0).after(time).0))
+    }
+
     /// The time since `earlier`; zero if that is later.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {

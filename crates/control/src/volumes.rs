@@ -314,10 +314,7 @@ impl State {
     /// The node with a host name. One that is up comes before an earlier record of the machine.
     #[must_use]
     pub fn node_named(&self, host: &str) -> Option<Id> {
-        let named = self
-            .all::<Node>()
-            .filter(|node| node.description.hostname == host);
-        named
+        self.nodes_named(host)
             .min_by_key(|node| node.status.state == NodeState::Down)
             .map(|node| node.id)
     }

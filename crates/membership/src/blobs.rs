@@ -62,9 +62,12 @@ impl BlobBroker {
         queue
     }
 
-    /// Removes closed sessions.
-    pub(super) fn unregister(&self) {
-        self.state().sessions.retain(|_, (_, it)| !it.is_closed());
+    /// Removes a node's session, unless a new one has taken its place.
+    pub(super) fn unregister(&self, node: Id) {
+        let sessions = &mut self.state().sessions;
+        sessions
+            .extract_if(node..=node, |_, (_, requests)| requests.is_closed())
+            .for_each(drop);
     }
 
     /// Answers the query of a node, from this node's images or those of others.

@@ -1,5 +1,6 @@
 //! The leader's side of a session: sends a node its assignment, and receives the statuses of its tasks.
 
+mod contact;
 mod notifier;
 
 use std::collections::BTreeSet;
@@ -12,29 +13,31 @@ use control::command::{
     rotate_keys,
 };
 use control::{
-    Assignment, Encryption, GossipKey, Node, NodeState, Origin, StandaloneContainer, State,
+    Assignment, EncryptionSnapshot, GossipKey, HeartbeatPeriod, Node, NodeState, Origin,
+    StandaloneContainer,
 };
+use formats::Format;
 use model::Id;
 use model::spec::Role;
 use raft::{Manager, Member, NodeReport, NotDone};
 use rpc::{
-    BlobRequest, Error, FromManager, FromNode, GossipKeys, HEARTBEAT, LogRequest, MessageSender,
-    Session,
+    BlobRequest, Error, FromManager, FromNode, GossipKeys, LogRequest, MessageSender, Session,
 };
 use swim::KeyRing;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::{debug, warn};
 
 use super::image_copies::{Coordinator, Reporter};
 use super::state_dir::StateDir;
+use contact::Contact;
 pub(super) use notifier::Notifier;
 
-/// Most heartbeats, 10 s, that a session sends while one report waits.
+/// Most heartbeats, 10 s in a small cluster, that a session sends while one report waits.
 const BUSY_HEARTBEATS: usize = 20;
 /// Maximum number of gossip seeds for a node.
 const SEEDS: usize = 5;
-/// Time per node after which all hear of new keys: when all have new ones, each would get as many lists as there are nodes.
+/// Time per node after which all hear of new keys: when all have new ones, each would get as many messages as there are nodes.
 const KEY_DELAY: Duration = Duration::from_millis(1);
 
 /// Exchanges messages with a node until one side closes the session, or another manager leads: the node is sent to that
@@ -55,8 +58,12 @@ pub(super) async fn attend(
         mut receiver,
     } = session;
     let (images, mut image_orders) = copies.register(node);
+    let contact = Contact::new(node);
     let mut session = NodeSession {
         manager,
+        notifier,
+        contact: &contact,
+        period: HeartbeatPeriod::SHORTEST,
         node,
         origin,
         sender,
@@ -75,7 +82,7 @@ pub(super) async fn attend(
     };
     let mut leadership = manager.leadership();
     let mut changes = notifier.subscribe(node);
-    let ended: Result<(), Error> = async {
+    let conversation = async {
         session.send_managers().await?;
         if !manager.leads() {
             return Ok(());
@@ -97,6 +104,7 @@ pub(super) async fn attend(
                 }
                 Ok(()) = changes.cluster.changed() => session.send_all().await?,
                 Ok(()) = changes.assignment.changed() => session.send_own().await?,
+                Ok(()) = changes.keys.changed(), if session.keys_due.is_none() => session.delay_keys(),
                 () = sleep_until(session.keys_due.unwrap_or_else(Instant::now)),
                     if session.keys_due.is_some() => session.send_keys().await?,
                 Some(request) = logs.recv() => {
@@ -116,9 +124,11 @@ pub(super) async fn attend(
             }
         }
         session.send_managers().await
-    }
-    .await;
-    if let Err(error) = ended {
+    };
+    if let Err(error) = contact
+        .during(conversation, |report| manager.report(report))
+        .await
+    {
         debug!(%node, %error, "a session with a node has ended");
     }
 }
@@ -126,6 +136,10 @@ pub(super) async fn attend(
 /// Session with one node, with the last message of each kind that was sent.
 struct NodeSession<'a> {
     manager: &'a Manager,
+    notifier: &'a Notifier,
+    contact: &'a Contact,
+    /// The period that the node was told.
+    period: HeartbeatPeriod,
     node: Id,
     origin: Origin,
     sender: MessageSender<FromManager>,
@@ -135,8 +149,7 @@ struct NodeSession<'a> {
     member: Option<Member>,
     managers: Option<FromManager>,
     ca: Option<FromManager>,
-    /// With the state that it is of.
-    encryption: Option<(State, Encryption)>,
+    encryption: Option<EncryptionSnapshot>,
     /// When the node is to hear of the keys of others.
     keys_due: Option<Instant>,
     assignment: Option<Assignment>,
@@ -180,8 +193,10 @@ impl NodeSession<'_> {
                 self.report(NodeReport::Status(self.node, task, status))
                     .await?;
                 // The next heartbeat may wait behind thousands of statuses.
-                if self.answered.elapsed() > HEARTBEAT {
+                if self.answered.elapsed() > self.period.get() {
                     self.answer_heartbeat().await?;
+                } else {
+                    self.note_contact().await?;
                 }
             }
             FromNode::RotateKeys => {
@@ -224,8 +239,26 @@ impl NodeSession<'_> {
 
     async fn answer_heartbeat(&mut self) -> Result<(), Error> {
         self.answered = Instant::now();
-        self.sender.send(&FromManager::Heartbeat).await?;
-        self.report(NodeReport::Heartbeat(self.node)).await
+        let period = HeartbeatPeriod::of(&self.manager.state());
+        let answer = if period != self.period && self.has_format_10() {
+            self.period = period;
+            FromManager::Period(period)
+        } else {
+            FromManager::Heartbeat
+        };
+        self.sender.send(&answer).await?;
+        self.note_contact().await
+    }
+
+    async fn note_contact(&mut self) -> Result<(), Error> {
+        match self.contact.hear(self.period) {
+            Some(report) => self.report(report).await,
+            None => Ok(()),
+        }
+    }
+
+    fn has_format_10(&self) -> bool {
+        self.sender.format() >= Format::new(10)
     }
 
     /// Keeps the session open while a long decision leaves the leader's queue full: in a new one the node would send all its
@@ -233,9 +266,13 @@ impl NodeSession<'_> {
     async fn report(&mut self, report: NodeReport) -> Result<(), Error> {
         let mut queued = pin!(self.manager.report(report));
         for _ in 0..BUSY_HEARTBEATS {
-            if timeout(HEARTBEAT, &mut queued).await.is_ok() {
+            let due = self.answered + self.period.get();
+            if timeout_at(due, &mut queued).await.is_ok() {
                 return Ok(());
             }
+            // The node's heartbeats wait behind this report.
+            self.contact.extend();
+            self.answered = Instant::now();
             self.sender.send(&FromManager::Heartbeat).await?;
         }
         queued.await;
@@ -246,15 +283,12 @@ impl NodeSession<'_> {
         self.register_manager().await;
         self.send_managers().await?;
         self.send_ca().await?;
-        self.send_encryption().await?;
         self.send_assignment().await?;
         self.send_kept_logs().await
     }
 
     async fn send_own(&mut self) -> Result<(), Error> {
-        // A node must know that a network is encrypted before it has a task there.
-        let is_current = |(known, _): &(State, _)| known.has_networks_of(&self.manager.state());
-        if !self.encryption.as_ref().is_some_and(is_current) {
+        if self.assignment.is_none() {
             return self.send_all().await;
         }
         self.send_assignment().await?;
@@ -315,10 +349,11 @@ impl NodeSession<'_> {
 
     async fn send_managers(&mut self) -> Result<(), Error> {
         let state = self.manager.state();
-        let nodes = state.all::<Node>();
-        let managers: Vec<_> = nodes.filter_map(|it| it.manager.as_ref()).collect();
         let leader = self.manager.leader_address();
-        let all = managers.iter().map(|it| it.address.clone()).collect();
+        let all = state
+            .managers()
+            .map(|manager| manager.address.clone())
+            .collect();
         let managers = FromManager::Managers { leader, all };
         if self.managers.as_ref() != Some(&managers) {
             self.sender.send(&managers).await?;
@@ -379,35 +414,41 @@ impl NodeSession<'_> {
         Ok(())
     }
 
-    /// Sends the encrypted networks at once, and the keys of all nodes soon.
-    async fn send_encryption(&mut self) -> Result<(), Error> {
-        let state = self.manager.state();
-        match &self.encryption {
-            Some((known, _)) if known.has_networks_of(&state) => {
-                if !known.has_nodes_of(&state) && self.keys_due.is_none() {
-                    let nodes = u32::try_from(state.all::<Node>().count()).unwrap_or(u32::MAX);
-                    self.keys_due = Some(Instant::now() + KEY_DELAY.saturating_mul(nodes));
-                }
-                Ok(())
-            }
-            _ => self.send_keys().await,
+    /// Sends the encrypted networks, with the keys of all nodes, if the networks have changed.
+    async fn send_encrypted_networks(&mut self) -> Result<(), Error> {
+        let next = self.notifier.encryption(self.manager);
+        if self
+            .encryption
+            .as_ref()
+            .is_some_and(|sent| sent.has_networks_of(&next))
+        {
+            return Ok(());
         }
+        self.send_encryption(next).await
+    }
+
+    fn delay_keys(&mut self) {
+        let nodes = u32::try_from(self.manager.state().node_count()).unwrap_or(u32::MAX);
+        self.keys_due = Some(Instant::now() + KEY_DELAY.saturating_mul(nodes));
     }
 
     async fn send_keys(&mut self) -> Result<(), Error> {
         self.keys_due = None;
-        let state = self.manager.state();
-        let next = state.encryption();
-        if self
+        self.send_encryption(self.notifier.encryption(self.manager))
+            .await
+    }
+
+    async fn send_encryption(&mut self, next: EncryptionSnapshot) -> Result<(), Error> {
+        let sent = self
             .encryption
-            .as_ref()
-            .is_none_or(|(_, sent)| *sent != next)
-        {
-            let message = FromManager::Encryption(next.clone());
-            self.sender.send(&message).await?;
-        }
-        self.encryption = Some((State::clone(&state), next));
-        Ok(())
+            .replace(next.clone())
+            .filter(|sent| sent.has_networks_of(&next));
+        let message = match sent.map(|sent| sent.keys_to(&next)) {
+            Some(None) => return Ok(()),
+            Some(Some(difference)) if self.has_format_10() => FromManager::Keys(difference),
+            Some(Some(_)) | None => FromManager::Encryption(next.to_encryption()),
+        };
+        self.sender.send(&message).await
     }
 
     /// Has the node remove the logs of tasks that are not in the state any more.
@@ -429,6 +470,8 @@ impl NodeSession<'_> {
 
     async fn send_assignment(&mut self) -> Result<(), Error> {
         let next = self.manager.assignment(self.node);
+        // A node must know that a network is encrypted before it has a task there.
+        self.send_encrypted_networks().await?;
         let message = match &self.assignment {
             None => Some(FromManager::Assignment(next.clone())),
             Some(known) => known.difference_to(&next).map(FromManager::Difference),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::ca::KeyId;
-use control::{Assignment, Encryption, TaskStatus, VolumeReport};
+use control::{Assignment, Encryption, HeartbeatPeriod, TaskStatus, VolumeReport};
 use model::Id;
 use rpc::{Denied, Error, FromManager, FromNode, Session, Tls};
 use runtime::Executor;
@@ -240,7 +240,7 @@ impl LeaderSession {
             mut receiver,
         } = session;
         let mut leaving = self.leaving.clone();
-        let mut heartbeat = rpc::heartbeats();
+        let mut heartbeat = rpc::heartbeats(HeartbeatPeriod::SHORTEST);
         let mut observed = self.context.observed.subscribe();
         observed.borrow_and_update();
         let description = FromNode::Description(self.context.describe(self.address));
@@ -272,6 +272,7 @@ impl LeaderSession {
             tokio::select! {
                 message = receiver.next() => match message {
                     Err(Error::Closed) => return Ok(()),
+                    Ok(FromManager::Period(period)) => heartbeat = receiver.set_period(period),
                     message => if self.handle(message?, progress) {
                         progress.search.found();
                     },
@@ -312,7 +313,7 @@ impl LeaderSession {
     /// Publishes an update; returns whether it is one that only the leader sends.
     fn handle(&self, message: FromManager, progress: &mut Progress) -> bool {
         match message {
-            FromManager::Heartbeat => return false,
+            FromManager::Heartbeat | FromManager::Period(_) => return false,
             FromManager::Managers { leader, all } => {
                 progress.search.handle_leader(leader);
                 if !all.is_empty() {
@@ -342,6 +343,9 @@ impl LeaderSession {
             FromManager::Encryption(encryption) => {
                 self.updates.encryption.send_replace(Some(encryption));
             }
+            FromManager::Keys(difference) => self.updates.encryption.send_modify(|known| {
+                known.get_or_insert_default().apply(difference);
+            }),
             FromManager::Assignment(assignment) => {
                 let leader = (progress.search.present().to_owned(), self.tls.clone());
                 self.context.others.set_leader(leader);

@@ -1,6 +1,6 @@
 //! Leaving a cluster without a running membership, and the reasons to refuse.
 
-use control::{Node, Reachability};
+use control::Reachability;
 use model::Id;
 use model::spec::Role;
 
@@ -44,8 +44,7 @@ fn of_manager(context: &NodeContext) -> Option<MembershipError> {
         return (role == Some(Role::Manager)).then_some(MembershipError::Manager { consequence });
     };
     let state = manager.state();
-    let managers = state.all::<Node>().filter_map(|it| it.manager.as_ref());
-    let managers: Vec<_> = managers.collect();
+    let managers: Vec<_> = state.managers().collect();
     let reached = managers
         .iter()
         .filter(|it| it.reachability == Reachability::Reachable);

@@ -1,6 +1,6 @@
 //! Reports to the leader which nodes gossip considers dead, and which have lasting faults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,6 @@ use model::Id;
 use raft::{Manager, NodeReport};
 use swim::Presence;
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
 
 /// Interval at which gossip is checked.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -36,13 +35,12 @@ struct Observations {
 
 /// Runs until it is dropped.
 pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<swim::Cluster>>) {
-    let mut ticks = interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = tick::interval(INTERVAL);
     let mut observed: BTreeMap<Id, Observations> = BTreeMap::new();
     let mut leadership = manager.leadership();
     let mut term = leadership.borrow().clone();
     // The input of the last check, and the nodes for which the same input may give another result.
-    let (mut checked, mut unsettled) = (None::<(State, Arc<_>)>, Vec::new());
+    let (mut checked, mut unsettled) = (None::<(State, Arc<_>)>, BTreeSet::new());
     loop {
         ticks.tick().await;
         let now = leadership.borrow_and_update().clone();
@@ -64,12 +62,17 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<swi
         let (leader, index) = (manager.leader(), manager.index());
         let state = State::clone(&manager.state());
         let last = checked.replace((state.clone(), snapshot.liveness.clone()));
-        if !last.is_some_and(|(nodes, liveness)| {
-            nodes.has_nodes_of(&state) && Arc::ptr_eq(&liveness, &snapshot.liveness)
-        }) {
-            unsettled = state.all::<Node>().cloned().collect();
+        match last.filter(|(_, liveness)| Arc::ptr_eq(liveness, &snapshot.liveness)) {
+            Some((known, _)) => {
+                unsettled.extend(state.changed_since::<Node>(&known).map(|node| node.id))
+            }
+            None => unsettled.extend(state.all::<Node>().map(|node| node.id)),
         }
-        for node in &std::mem::take(&mut unsettled) {
+        for id in std::mem::take(&mut unsettled) {
+            let Some(node) = state.get::<Node>(id) else {
+                observed.remove(&id);
+                continue;
+            };
             let member = node.manager.as_ref().map(|it| it.raft);
             if member.is_some() && member == leader {
                 continue;
@@ -95,7 +98,7 @@ pub(super) async fn run(manager: Manager, mut gossip: watch::Receiver<Option<swi
                 manager.report(NodeReport::Faults(node.id, faults)).await;
             }
             if member.is_some() || (1..LASTING).contains(&known.without_gossip) {
-                unsettled.push(node.clone());
+                unsettled.insert(node.id);
             }
         }
         if unsettled.is_empty() {

@@ -121,8 +121,7 @@ impl Services for ManagerServices {
         }
         // Without a leader that it knows, this manager may be behind: the entries it lacks may come from a new one.
         let leader = self.log.leader().filter(|_| self.log.has_leader());
-        let mut managers = state.all::<Node>().filter_map(|it| it.manager.as_ref());
-        !managers.any(|it| Some(it.raft) == leader)
+        !state.managers().any(|manager| Some(manager.raft) == leader)
     }
 
     async fn log(&self, node: Identity, format: Format, request: Vec<u8>) -> Vec<u8> {
@@ -167,8 +166,8 @@ impl Services for ManagerServices {
         )
         .await;
         self.logs.unregister(node.node);
-        self.blobs.unregister();
-        self.tunnels.unregister();
+        self.blobs.unregister(node.node);
+        self.tunnels.unregister(node.node);
     }
 
     async fn send_logs(&self, node: Identity, query: LogQuery, sender: MessageSender<LogEvent>) {

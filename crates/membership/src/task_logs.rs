@@ -69,7 +69,10 @@ impl LogBroker {
     /// Removes a closed session, and fails the requests that the node may not have received.
     pub(super) fn unregister(&self, node: Id) {
         let mut state = self.state();
-        state.sessions.retain(|_, requests| !requests.is_closed());
+        state
+            .sessions
+            .extract_if(node..=node, |_, requests| requests.is_closed())
+            .for_each(drop);
         state.pending.retain(|_, it| it.node != node);
     }
 

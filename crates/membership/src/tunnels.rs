@@ -38,9 +38,12 @@ impl TunnelBroker {
         queue
     }
 
-    /// Removes closed sessions.
-    pub(super) fn unregister(&self) {
-        self.state().sessions.retain(|_, it| !it.is_closed());
+    /// Removes a node's session, unless a new one has taken its place.
+    pub(super) fn unregister(&self, node: Id) {
+        let sessions = &mut self.state().sessions;
+        sessions
+            .extract_if(node..=node, |_, requests| requests.is_closed())
+            .for_each(drop);
     }
 
     /// Connects a manager with a node until one of them ends it.

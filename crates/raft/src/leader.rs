@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use control::{Leader, Node, NodeState, State, Time};
+use control::{Leader, NodeState, State, Time};
 use model::Id;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::mpsc;
@@ -23,15 +23,16 @@ const STALL: Duration = Duration::from_secs(1);
 /// Decides whenever this manager is the leader.
 pub(crate) async fn run(log: Log, mut reports: mpsc::Receiver<NodeReport>) {
     let mut leadership = log.leadership();
-    let mut former = None;
+    let (mut former, mut early) = (None, None);
     loop {
         let now = leadership.borrow_and_update().clone();
         if let Leadership::Follower(leader) = &now {
             former = Some(leader.id);
         }
+        let first = early.take();
         if now.is_leader() {
             debug!("this manager is the leader");
-            lead(&log, (&now, former.take()), &mut reports).await;
+            lead(&log, (&now, former.take()), first, &mut reports).await;
             debug!("this manager is no longer the leader");
         }
         tokio::select! {
@@ -40,9 +41,10 @@ pub(crate) async fn run(log: Log, mut reports: mpsc::Receiver<NodeReport>) {
             changed = leadership.changed() => if changed.is_err() {
                 return;
             },
-            // A follower drops reports: nodes send them to the leader, too.
-            report = reports.recv() => if report.is_none() {
-                return;
+            // A follower drops reports: nodes send them to the leader, too. The term may have begun this very moment.
+            report = reports.recv() => match report {
+                Some(report) => early = Some(report),
+                None => return,
             },
         }
     }
@@ -53,6 +55,7 @@ pub(crate) async fn run(log: Log, mut reports: mpsc::Receiver<NodeReport>) {
 async fn lead(
     log: &Log,
     (term, former): (&Leadership, Option<u64>),
+    first: Option<NodeReport>,
     reports: &mut mpsc::Receiver<NodeReport>,
 ) {
     let mut events = log.events();
@@ -65,20 +68,26 @@ async fn lead(
     if let Some((node, time)) = former.and_then(|it| last_heartbeat(log, &state(), it)) {
         leader.handle_heartbeat(node, time);
     }
-    let mut round = Instant::now();
+    if let Some(report) = first {
+        handle(&mut leader, report, log);
+    }
+    // Whether only a tick has ended the last sleep.
+    let (mut round, mut is_idle) = (Instant::now(), false);
     while *leadership.borrow_and_update() == *term {
         if clock.follow(&*log.host) {
             warn!("the clock of this host has jumped");
             leader.handle_refusal(&state());
             leader.handle_stall(Duration::MAX);
+            is_idle = false;
         }
         // One decision for all changes since the last one.
         while let Some(event) = events.try_next() {
             handle_event(&mut leader, event, state);
+            is_idle = false;
         }
         // Before the decision, so that no node is declared down that has just sent a heartbeat.
         while let Ok(report) = reports.try_recv() {
-            handle(&mut leader, report, clock.now());
+            is_idle &= !handle(&mut leader, report, log);
         }
         // The time is read first: a stall after the check must not count.
         let (present, now) = (state(), clock.now());
@@ -87,7 +96,15 @@ async fn lead(
             warn!(?time, "the leader has stalled");
             leader.handle_stall(time);
         }
-        let decision = compute(|| leader.decide(&present, now, log.host.random())).await;
+        let has_work =
+            !std::mem::take(&mut is_idle) || leader.poll_timeout().is_some_and(|due| due <= now);
+        let mut decide = || leader.decide(&present, now, log.host.random());
+        // `compute` wakes other threads, which costs more than a decision about nothing.
+        let decision = if has_work {
+            compute(decide).await
+        } else {
+            decide()
+        };
         drop(present);
         if let Some(transaction) = decision {
             match log.propose(transaction).await {
@@ -103,6 +120,7 @@ async fn lead(
             continue;
         }
         let due = leader.poll_timeout().map(|due| due.since(clock.now()));
+        let tick = tick::delay_at(TICK, clock.now().since(Time(0)));
         tokio::select! {
             event = events.next() => match event {
                 Some(event) => handle_event(&mut leader, event, state),
@@ -111,7 +129,7 @@ async fn lead(
             has_report = await_report(&mut leader, reports, log) => if !has_report {
                 return;
             },
-            () = sleep(due.unwrap_or(TICK).clamp(Duration::from_millis(1), TICK)) => {}
+            () = sleep(due.unwrap_or(tick).clamp(Duration::from_millis(1), tick)) => is_idle = true,
             _ = leadership.changed() => {}
         }
     }
@@ -130,15 +148,14 @@ async fn compute<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-/// Handles reports until one calls for a decision; `false` if no more can come. Each decision visits all nodes, so one
-/// for each heartbeat would cost the square of their number.
+/// Handles reports until one calls for a decision; `false` if no more can come.
 async fn await_report(
     leader: &mut Leader,
     reports: &mut mpsc::Receiver<NodeReport>,
     log: &Log,
 ) -> bool {
     while let Some(report) = reports.recv().await {
-        if handle(leader, report, log.clock.now()) {
+        if handle(leader, report, log) {
             return true;
         }
     }
@@ -152,10 +169,9 @@ fn last_heartbeat(log: &Log, state: &State, former: u64) -> Option<(Id, Time)> {
     const ELECTION: Duration = Duration::from_millis(1500);
     const COUNTED: Duration = Duration::from_millis(400);
     let silence = (*log.leader_seen.borrow())?.elapsed();
-    let mut nodes = state.all::<Node>();
+    let mut nodes = state.manager_nodes();
     let node = nodes.find(|it| it.manager.as_ref().is_some_and(|it| it.raft == former))?;
-    let millis = u64::try_from(silence.min(COUNTED).as_millis()).ok()?;
-    let time = Time(log.clock.now().0.saturating_sub(millis));
+    let time = log.clock.now().before(silence.min(COUNTED));
     (silence < ELECTION && node.status.state == NodeState::Ready).then_some((node.id, time))
 }
 
@@ -167,14 +183,22 @@ fn handle_event(leader: &mut Leader, event: StateEvent, state: impl Fn() -> Stat
 }
 
 /// Returns whether the report calls for a decision.
-fn handle(leader: &mut Leader, report: NodeReport, now: Time) -> bool {
+fn handle(leader: &mut Leader, report: NodeReport, log: &Log) -> bool {
+    let now = log.clock.now();
     match report {
         NodeReport::Description(node, description, origin) => {
             leader.handle_session(node, description, origin, now)
         }
         NodeReport::Heartbeat(node) => return leader.handle_heartbeat(node, now),
+        NodeReport::Contact(node, contact) => return leader.handle_contact(node, contact, now),
+        NodeReport::Silence(node, silence) => leader.handle_silence(node, silence, now),
         NodeReport::Leave(node) => leader.handle_leave(node),
-        NodeReport::Status(node, task, status) => leader.handle_status(node, task, status),
+        NodeReport::Status(node, task, status) => {
+            if leader.knows_status(&log.state.borrow().state, node, task, &status) {
+                return false;
+            }
+            leader.handle_status(node, task, status);
+        }
         NodeReport::Gossip(node, gossip) => leader.handle_gossip(node, gossip),
         NodeReport::Faults(node, faults) => leader.handle_faults(node, faults),
     }

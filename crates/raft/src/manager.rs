@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use control::command::CommandError;
 use control::{
-    Assignment, Description, Draft, Faults, GossipState, Origin, Refusal, State, TaskStatus, Time,
+    Assignment, Description, Draft, Faults, GossipState, Origin, Refusal, Silence, State,
+    TaskStatus, Time,
 };
 use formats::{Format, Unknown};
 use model::Id;
@@ -41,7 +42,12 @@ pub struct Manager {
 pub enum NodeReport {
     /// A node's description, at the start of a session and after changes.
     Description(Id, Description, Origin),
+    /// A single sign of life.
     Heartbeat(Id),
+    /// The node's heartbeats are in time, until a [`Silence`] has the same number.
+    Contact(Id, u64),
+    /// The end of a contact.
+    Silence(Id, Silence),
     /// The node leaves the cluster.
     Leave(Id),
     /// Status of one of the node's tasks.

@@ -58,8 +58,7 @@ pub use message::Message;
 pub use root_ca::{BadRequest, BadRootCa, RootCa};
 pub use server::{Services, serve};
 pub use session::{
-    FromManager, FromNode, GossipKeys, HEARTBEAT, MessageReceiver, MessageSender, Session,
-    heartbeats, session,
+    FromManager, FromNode, GossipKeys, MessageReceiver, MessageSender, Session, heartbeats, session,
 };
 pub use task_logs::{LogEvent, LogLine, LogQuery, LogRequest, LogSource, deliver_logs, query_logs};
 pub use tls::Tls;

@@ -31,7 +31,8 @@ impl Quotas {
     pub(crate) fn connect(&self, node: Id) -> Result<Quota, Denied> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
-        if !all.contains_key(&node) {
+        // Only when the number has doubled, so that a new node does not cost as much as all others.
+        if !all.contains_key(&node) && all.len().is_power_of_two() {
             all.retain(|_, it| Arc::strong_count(&it.0) > 1 || it.empty_at() > now);
         }
         let quota = all

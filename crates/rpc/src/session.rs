@@ -4,15 +4,18 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
 use std::net::IpAddr;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use control::ca::KeyId;
 use control::command::ContainerAttachment;
-use control::{Assignment, Description, Difference, Encryption, TaskStatus, VolumeReport};
+use control::{
+    Assignment, Description, Difference, Encryption, HeartbeatPeriod, KeyDifference, TaskStatus,
+    VolumeReport,
+};
 use formats::Format;
 use model::Id;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, timeout_at};
+use tokio::time::{Instant, Interval, timeout_at};
 
 use crate::blobs::BlobRequest;
 use crate::connection::open;
@@ -24,12 +27,8 @@ use crate::service::Service;
 use crate::task_logs::LogRequest;
 use crate::tls::Tls;
 
-/// Time between two heartbeats of a node.
-pub const HEARTBEAT: Duration = Duration::from_millis(500);
 /// Timeout for a node's heartbeat.
 pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Timeout for a manager's answer to a heartbeat: after that another manager may be the leader.
-const MANAGER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Messages of a node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -37,7 +36,7 @@ pub enum FromNode {
     /// Description of the node: the first message, repeated when it changes.
     #[serde(rename = "Here")]
     Description(Description),
-    /// Sent every 500 ms.
+    /// Sent every 500 ms, or as [`FromManager::Period`] says.
     Heartbeat,
     /// Status of one of its tasks.
     Status(Id, TaskStatus),
@@ -118,6 +117,10 @@ pub enum FromManager {
     Encryption(Encryption),
     /// All images that the node has to keep, and to copy if it lacks them. Sent only after [`FromNode::EndOfImages`].
     KeepImages(BTreeSet<ImageCopy>),
+    /// Answer to a heartbeat, with another period for the next ones.
+    Period(HeartbeatPeriod),
+    /// Changes of the keys since the last [`Self::Encryption`] or difference.
+    Keys(KeyDifference),
 }
 
 /// Gossip keys, which are hidden in logs.
@@ -153,17 +156,16 @@ pub struct MessageReceiver<T> {
 
 /// The times of a node's heartbeats; the first is now.
 ///
-/// They fall on tenths of a second of the wall clock, so that the leader wakes once for many nodes: waking costs it more
-/// than the message. Clocks that differ only lose this saving.
+/// They fall on the ticks of the shortest period, so that the leader wakes once for many nodes: waking costs it more than
+/// the message.
 #[must_use]
-pub fn heartbeats() -> Interval {
-    let past = UNIX_EPOCH.elapsed().unwrap_or_default().subsec_micros() % 100_000;
-    let mut ticks = interval_at(
-        Instant::now() - Duration::from_micros(past.into()),
-        HEARTBEAT,
-    );
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    ticks
+pub fn heartbeats(period: HeartbeatPeriod) -> Interval {
+    tick::interval_on(HeartbeatPeriod::SHORTEST.get(), period.get())
+}
+
+/// Timeout for a manager's answer to a heartbeat: after that another manager may be the leader.
+fn manager_timeout(period: HeartbeatPeriod) -> Duration {
+    period.confirmed() + HeartbeatPeriod::SHORTEST.get()
 }
 
 /// Opens a session with a manager.
@@ -177,7 +179,10 @@ pub async fn session(address: &str, tls: &Tls) -> Result<Session<FromNode, FromM
         (Service::Session, Format::spoken()),
     )
     .await?;
-    Ok(Session::new((reader, writer), MANAGER_TIMEOUT))
+    Ok(Session::new(
+        (reader, writer),
+        manager_timeout(HeartbeatPeriod::SHORTEST),
+    ))
 }
 
 impl<S, H> Session<S, H> {
@@ -219,13 +224,24 @@ impl<T: Message> MessageSender<T> {
     }
 }
 
-impl MessageSender<FromNode> {
+impl<T> MessageSender<T> {
     /// The newest format that both sides know.
     #[must_use]
     pub const fn format(&self) -> Format {
         self.writer.format()
     }
+}
 
+impl MessageReceiver<FromManager> {
+    /// Takes a new period: answers come as rarely as heartbeats. Returns the times of the next heartbeats.
+    #[must_use]
+    pub fn set_period(&mut self, period: HeartbeatPeriod) -> Interval {
+        self.timeout = manager_timeout(period);
+        heartbeats(period)
+    }
+}
+
+impl MessageSender<FromNode> {
     /// Sends statuses of tasks in one write: a packet costs both sides more than a status.
     ///
     /// # Errors

@@ -118,7 +118,15 @@ fn secret_with(draft: &mut Draft, known: Option<Id>, data: &[u8]) -> Id {
 
 /// Gives the labels of a lost node to the one with its name, and removes it once it has no volumes.
 pub(super) fn replace_nodes(draft: &mut Draft) {
-    if draft.changed(Kind::Node).is_empty() && draft.changed(Kind::Volume).is_empty() {
+    // A lost node, and one that has its name.
+    let concerns_lost = |id: Id| {
+        let node = draft.get::<Node>(id).into_iter();
+        let mut named = node.flat_map(|node| draft.nodes_named(&node.description.hostname));
+        named.any(|node| node.status.message == LOST)
+    };
+    if !draft.changed(Kind::Node).into_iter().any(concerns_lost)
+        && draft.changed(Kind::Volume).is_empty()
+    {
         return;
     }
     for old in Vec::from_iter(

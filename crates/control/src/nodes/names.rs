@@ -26,12 +26,9 @@ pub(super) fn settle(draft: &Draft, node: &Node, description: &mut Description) 
 fn owner<'a>(draft: &'a Draft, node: &Node, name: &str) -> Option<&'a Node> {
     let has_name = node.description.hostname == name;
     let age = |it: &Node| (it.meta.created, it.id);
-    let mut others = draft.all::<Node>().map(AsRef::as_ref);
+    let mut others = draft.nodes_named(name).map(AsRef::as_ref);
     others.find(|it: &&Node| {
-        it.id != node.id
-            && it.status.state != NodeState::Down
-            && it.description.hostname == name
-            && (!has_name || age(it) < age(node))
+        it.id != node.id && it.status.state != NodeState::Down && (!has_name || age(it) < age(node))
     })
 }
 

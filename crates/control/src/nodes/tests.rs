@@ -254,3 +254,80 @@ fn faults_of_a_ready_node_are_shown_for_as_long_as_they_last() {
     pass(&mut world, &mut nodes, 1, &[]);
     assert_eq!(shown(&world), (String::new(), Reachability::Reachable));
 }
+
+fn silence(contact: u64, period: HeartbeatPeriod, length: Duration) -> Silence {
+    Silence {
+        contact,
+        period,
+        length,
+    }
+}
+
+#[test]
+fn a_manager_that_reads_its_sessions_late_blames_no_node() {
+    let (mut world, mut nodes) = (World::with_nodes(4), Nodes::default());
+    let (id, late) = (Id::new(1), Duration::from_secs(60));
+    nodes.handle_contact(id, 7, world.time);
+    nodes.handle_gossip(id, GossipState::Dead);
+    pass(&mut world, &mut nodes, 120, &[1]);
+    assert_eq!(state(&world, 1), NodeState::Ready);
+    // The node still has the 0.7 s between an overdue heartbeat and the timeout.
+    nodes.handle_silence(id, silence(7, HeartbeatPeriod::SHORTEST, late), world.time);
+    pass(&mut world, &mut nodes, 1, &[1]);
+    assert_eq!(state(&world, 1), NodeState::Ready);
+    assert_eq!(
+        nodes.due(),
+        Some(world.time.after(Duration::from_millis(200)))
+    );
+    pass(&mut world, &mut nodes, 1, &[1]);
+    assert_eq!(state(&world, 1), NodeState::Down);
+    assert!(nodes.handle_contact(id, 8, world.time));
+    pass(&mut world, &mut nodes, 1, &[1]);
+    assert_eq!(state(&world, 1), NodeState::Ready);
+}
+
+#[test]
+fn the_end_of_an_old_session_does_not_end_the_contact_of_a_new_one() {
+    let (mut world, mut nodes) = (World::with_nodes(4), Nodes::default());
+    let id = Id::new(1);
+    for contact in [8, 7] {
+        nodes.handle_contact(id, contact, world.time);
+    }
+    for contact in [6, 7] {
+        let ended = silence(contact, HeartbeatPeriod::SHORTEST, Duration::ZERO);
+        nodes.handle_silence(id, ended, world.time);
+    }
+    pass(&mut world, &mut nodes, 40, &[1]);
+    assert_eq!(state(&world, 1), NodeState::Ready);
+}
+
+#[test]
+fn a_partition_is_recognised_although_rare_heartbeats_end_one_by_one() {
+    let (mut world, mut nodes) = (World::with_nodes(80), Nodes::default());
+    world.decide(|draft| draft.raise(formats::Format::NEWEST));
+    let period = HeartbeatPeriod::of(&world.state);
+    for number in 1..=80 {
+        nodes.handle_contact(Id::new(number), 0, world.time);
+    }
+    world.wait(Duration::from_secs(60));
+    // The heartbeats of 40 nodes become overdue within one period.
+    for number in 1..=200 {
+        if number <= 40 {
+            nodes.handle_gossip(Id::new(number), GossipState::Dead);
+            nodes.handle_silence(
+                Id::new(number),
+                silence(0, period, period.overdue()),
+                world.time,
+            );
+        }
+        world.decide(|draft| nodes.decide(draft));
+        world.wait(period.get() / 40);
+    }
+    assert_eq!(state(&world, 1), NodeState::Ready);
+    world.wait(OUTAGE_DELAY);
+    world.decide(|draft| nodes.decide(draft));
+    assert_eq!(
+        [40, 41].map(|number| state(&world, number)),
+        [NodeState::Down, NodeState::Ready]
+    );
+}

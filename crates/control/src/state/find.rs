@@ -76,8 +76,7 @@ impl State {
         if T::KIND != Kind::Node {
             return Vec::new();
         }
-        let nodes = self.tables.nodes.values();
-        let called = nodes.filter(|node| node.description.hostname == text);
+        let called = self.nodes_named(text);
         called.filter_map(|node| self.get(node.id)).collect()
     }
 

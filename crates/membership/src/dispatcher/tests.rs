@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::machine::Machine;
 use control::ca::Trust;
 use control::command::{self, Removal};
-use control::{Cluster, Description, Task, TaskState, TaskStatus};
+use control::{Cluster, Description, State, Task, TaskState, TaskStatus};
 use model::spec::{ClusterSpec, NodeSpec, ServiceSpec};
 use node::host::now;
 use node::images::Images;
@@ -212,9 +212,77 @@ async fn statuses_are_answered_in_place_of_a_heartbeat_behind_them() {
         session.receiver.next().await.unwrap(),
         FromManager::KeepLogs(_)
     ) {}
-    tokio::time::sleep(HEARTBEAT).await;
+    tokio::time::sleep(HeartbeatPeriod::SHORTEST.get()).await;
     let status = FromNode::Status(Id::new(9), TaskStatus::default());
     session.sender.send(&status).await.unwrap();
     // Without an answer the session times out.
     while session.receiver.next().await.unwrap() != FromManager::Heartbeat {}
+}
+
+/// The next message that a condition picks. Sends heartbeats meanwhile.
+async fn receive<T>(
+    session: &mut Session<FromNode, FromManager>,
+    pick: impl Fn(FromManager) -> Option<T>,
+) -> T {
+    let mut heartbeats = rpc::heartbeats(HeartbeatPeriod::SHORTEST);
+    loop {
+        tokio::select! {
+            _ = heartbeats.tick() => session.sender.send(&FromNode::Heartbeat).await.unwrap(),
+            message = session.receiver.next() => if let Some(picked) = pick(message.unwrap()) {
+                return picked;
+            },
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_large_cluster_has_rare_heartbeats_and_sends_only_the_key_that_has_changed() {
+    let leader = Leader::start().await;
+    let mut session = leader.session().await.unwrap();
+    session.sender.send(&description("")).await.unwrap();
+    leader.until(State::has_format_10).await;
+    let set_key = |draft: &mut control::Draft, number: u8, key: &str| {
+        let end = control::TunnelEnd {
+            key: key.to_owned(),
+            ..control::TunnelEnd::default()
+        };
+        draft.change(Id::new(number.into()), |node: &mut Node| {
+            node.status.address = [192, 0, 2, number].into();
+            node.description.set_tunnel(&Ok(end));
+        });
+    };
+    let growing = leader.manager.command(|draft| {
+        for number in 10..50_u8 {
+            command::add_node(draft, Id::new(number.into()), Role::Worker)?;
+            set_key(draft, number, "old");
+        }
+        draft.change(CLUSTER, |cluster: &mut Cluster| {
+            cluster.spec.encrypted = true
+        });
+        Ok(())
+    });
+    growing.await.unwrap();
+    let (mut period, mut keys) = (HeartbeatPeriod::SHORTEST, 0);
+    while period == HeartbeatPeriod::SHORTEST || keys == 0 {
+        let message = receive(&mut session, Some).await;
+        if let FromManager::Period(told) = message {
+            period = told;
+        } else if let FromManager::Encryption(all) = message {
+            keys = all.nodes.len();
+        }
+    }
+    assert_eq!((period.get(), keys), (Duration::from_secs(1), 40));
+    let rotating = leader.manager.command(|draft| {
+        set_key(draft, 10, "new");
+        Ok(())
+    });
+    rotating.await.unwrap();
+    let difference = receive(&mut session, |message| {
+        assert!(!matches!(message, FromManager::Encryption(_)));
+        let FromManager::Keys(difference) = message else {
+            return None;
+        };
+        Some(difference)
+    });
+    assert_eq!(difference.await.put.len(), 1);
 }

@@ -1,7 +1,7 @@
 //! Ports between the nodes themselves. A service that published one would receive the cluster's traffic, and nodes would not even
 //! hear of its removal. The ports of this daemon's listeners count, too: it could not bind them at its next start.
 
-use control::{Network, Node, State};
+use control::{Network, State};
 use model::Protocol::{self, Tcp, Udp};
 use model::spec::ServiceSpec;
 
@@ -29,7 +29,7 @@ pub(super) fn check(agent: &Handle, state: &State, spec: &ServiceSpec) -> Result
 
 /// Each port with its purpose.
 fn all(agent: &Handle, state: &State) -> Vec<(u16, Protocol, &'static str)> {
-    let managers = state.all::<Node>().filter_map(|it| it.manager.as_ref());
+    let managers = state.managers();
     let numbers = managers.filter_map(|it| it.address.rsplit_once(':')?.1.parse().ok());
     let mut all: Vec<_> = numbers.map(|it| (it, Tcp, "its managers")).collect();
     if let Some(cluster) = state.cluster() {

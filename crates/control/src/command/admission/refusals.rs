@@ -154,7 +154,7 @@ fn left_directory(state: &State, proposal: &Proposal) -> Option<Finding> {
     let is_free = follows_reports(spec)
         && !spec.is_pinned()
         && holding(&proposal.ties, spec).next().is_none();
-    if proposal.present.is_some() || !is_free || state.tables.nodes.len() < 2 {
+    if proposal.present.is_some() || !is_free || state.node_count() < 2 {
         return None;
     }
     let mut left = state

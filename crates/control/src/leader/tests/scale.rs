@@ -4,7 +4,7 @@ use model::spec::{ClusterSpec, MAX_REPLICAS};
 
 use super::*;
 use crate::Cluster;
-use crate::testing::port;
+use crate::testing::{port, visited_nodes};
 
 fn lab(nodes: u128) -> Lab {
     let mut lab = Lab::new(nodes);
@@ -116,4 +116,63 @@ fn the_automatic_ports_of_all_services_share_their_range() {
         text.contains("at most 2768 ports") && text.ends_with("not 2769"),
         "{text}"
     );
+}
+
+/// Commits all decisions, with the work that follows each transaction on the leader.
+fn dispatch(lab: &mut Lab) {
+    while let Some(transaction) =
+        lab.leader
+            .decide(&lab.state, lab.time, u128::from(lab.index) << 64)
+    {
+        lab.index += 1;
+        let events = lab.state.apply(transaction, lab.index).unwrap();
+        lab.leader.handle_events(&events);
+        assert!(
+            events
+                .iter()
+                .all(|event| Assignment::concerned(event, &lab.state).is_some())
+        );
+        assert_eq!(crate::next_step(&lab.state, &BTreeMap::new(), 0), None);
+    }
+}
+
+/// The nodes that the leader visits for a heartbeat, a running task, and a new node with its session.
+fn visits(nodes: u128) -> [usize; 3] {
+    let mut lab = lab(nodes);
+    lab.command(|draft| draft.raise(formats::Format::NEWEST));
+    lab.command(|draft| command::create_service(draft, spec("web", 1)).unwrap());
+    lab.decide();
+    let task = lab.state.all::<Task>().next().unwrap().clone();
+    let heartbeat = visited_nodes(|| {
+        lab.leader.handle_heartbeat(Id::new(1), lab.time);
+        dispatch(&mut lab);
+    });
+    let status = visited_nodes(|| {
+        let running = TaskStatus {
+            state: TaskState::Running,
+            ..TaskStatus::default()
+        };
+        lab.leader
+            .handle_status(task.node.unwrap(), task.id, running);
+        dispatch(&mut lab);
+    });
+    let join = visited_nodes(|| {
+        let new = node(1000);
+        lab.command(|draft| command::add_node(draft, new.id, new.role).unwrap());
+        let origin = Origin {
+            address: new.status.address,
+            authority: new.status.authority,
+        };
+        lab.leader
+            .handle_session(new.id, new.description, origin, lab.time);
+        dispatch(&mut lab);
+    });
+    assert_eq!(lab.running(task.service).len(), 1);
+    assert!(lab.state.get::<Node>(Id::new(1000)).unwrap().is_present());
+    [heartbeat, status, join]
+}
+
+#[test]
+fn the_cost_of_a_report_does_not_grow_with_the_number_of_nodes() {
+    assert_eq!(visits(25), visits(100));
 }
