@@ -124,9 +124,10 @@ pub(crate) fn from_client<const ASKS: bool>(
                 }
                 return Ok(Verdict::PASS);
             }
-            // There is no route for replies, or it leads to this node itself.
-            if header.source.is_martian()
-                || (matches!(client, Client::Uplink) && ADDRESSES.get_ptr(header.source).is_some())
+            // There is no route for replies, or it leads to this node itself. A task's source is its gateway address,
+            // which may be in the reserved range.
+            if matches!(client, Client::Uplink)
+                && (header.source.is_martian() || ADDRESSES.get_ptr(header.source).is_some())
             {
                 return Err(DropReason::Martian);
             }

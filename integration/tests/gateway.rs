@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::lab::demo;
-use integration::lab::topology::{Port, Service, Topology};
+use integration::lab::topology::{GatewayPool, Port, Service, Topology};
 use integration::lab::{Family, Lab, Spec};
 use integration::load::{self, Mode, Plan};
 use integration::probe::{self, Transport};
@@ -220,6 +220,53 @@ fn tunnel_packets_bypass_connection_tracking() -> Result<()> {
             .and_then(|line| line.split_whitespace().next());
         let count = u64::from_str_radix(first.context("a line")?, 16)?;
         ensure!(count < 50, "{node} tracks {count} connections");
+    }
+    lab.down()
+}
+
+#[test]
+fn tasks_with_addresses_of_the_pool_for_large_clusters_reach_published_ports_and_the_outside()
+-> Result<()> {
+    if !can_make_labs() {
+        return Ok(());
+    }
+    let mut lab = Lab::up(Spec::new(&Spec::unique_name("large"), 2))?;
+    lab.add_task("asker", "n1")?;
+    lab.add_task("backend", "n2")?;
+    lab.serve_in("client", "outside", "elsewhere")?;
+    let mut topology = Topology::of(&lab);
+    topology.gateway = Some(GatewayPool { pools: Vec::new() });
+    for (node, block) in topology
+        .node
+        .iter_mut()
+        .zip(["248.0.4.0/24", "248.0.8.0/24"])
+    {
+        node.gateway = vec![block.to_owned()];
+    }
+    topology.add_network("app", 1);
+    topology.attach(&lab, "asker", "app", 11);
+    topology.attach(&lab, "backend", "app", 12);
+    topology.service.push(Service {
+        publish: vec![Port::tcp(8000, PORT), Port::udp(8000, PORT)],
+        ..Service::new("web", "app", &["backend"])
+    });
+    lab.write_topology(&topology)?;
+    lab.start_all()?;
+    let outside = Family::V4
+        .of(&lab.underlay().client())
+        .context("an address")?;
+    for (target, task) in [
+        ((lab.vtep("n1")?, 8000), "backend"),
+        ((lab.vtep("n2")?, 8000), "backend"),
+        ((outside, PORT), "outside"),
+    ] {
+        for transport in [Transport::Tcp, Transport::Udp] {
+            let outcome = netns::inside(&lab.namespace("asker"), || {
+                probe::ask(transport, target.into())
+            })?;
+            let (answer, _) = outcome.answered().with_context(|| format!("{target:?}"))?;
+            ensure!(answer.task == task, "{target:?}: {answer:?}");
+        }
     }
     lab.down()
 }

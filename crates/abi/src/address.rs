@@ -61,13 +61,14 @@ impl Address {
         (self.words[0] | self.words[1] | self.words[2] | self.words[3]) == 0
     }
 
-    /// Whether no packet to this address is for one receiver: IPv4 or IPv6 multicast, and everything
-    /// above IPv4 multicast, which is reserved (RFC 1112 §4) up to the limited broadcast address.
+    /// Whether no packet to this address is for one receiver: IPv4 or IPv6 multicast, and most of the
+    /// range above IPv4 multicast, which is reserved (RFC 1112 §4) up to the limited broadcast address.
     #[inline(always)]
     #[must_use]
     pub const fn is_group(&self) -> bool {
         if self.is_v4() {
-            self.words[3].to_ne_bytes()[0] >= 224
+            // Tasks of large clusters have addresses of 248.0.0.0/6.
+            matches!(self.words[3].to_ne_bytes()[0], 224..248 | 252..)
         } else {
             self.words[0].to_ne_bytes()[0] == 0xff
         }
@@ -186,6 +187,7 @@ mod tests {
         for (text, group) in [
             ("224.0.0.1", true),
             ("240.0.0.1", true),
+            ("248.0.4.2", false),
             ("255.255.255.255", true),
             ("223.255.255.255", false),
             ("ff02::1", true),

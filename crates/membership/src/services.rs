@@ -249,11 +249,11 @@ fn has_manager(state: &State, node: Id) -> bool {
     node.is_some_and(|it| it.role == Role::Manager)
 }
 
-/// Refuses a further node if the pools of gateway addresses have no block for it.
+/// Refuses a further node beyond the limit. Nodes of format 9 have gateway blocks for 512.
 fn check_room(state: &State) -> Result<(), Denied> {
-    const MAX_NODES: u64 = 512;
-    if state.all::<Node>().count() as u64 >= MAX_NODES {
-        return Err(Denied::Full(MAX_NODES));
+    let limit = if state.has_format_10() { 16_384 } else { 512 };
+    if state.node_count() as u64 >= limit {
+        return Err(Denied::Full(limit));
     }
     Ok(())
 }
@@ -273,5 +273,10 @@ mod tests {
         }
         let refusal = check_room(&draft).unwrap_err().to_string();
         assert_eq!(refusal, "a cluster can have at most 512 nodes");
+        let mut state = State::default();
+        let mut transaction = draft.finish().unwrap();
+        transaction.format = Some(Format::NEWEST);
+        state.apply(transaction, 1).unwrap();
+        check_room(&state).unwrap();
     }
 }

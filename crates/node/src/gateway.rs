@@ -3,7 +3,11 @@
 //! They follow from the last octet of the node's address, as where files say what nodes have. Where addresses of two
 //! nodes end alike, or the host uses the block, the node takes another one. It takes a wide block when it has more
 //! tasks than a narrow one holds.
+//!
+//! Narrow blocks do not overlap: a task that dials a published port reaches the backend with its gateway address, and a
+//! backend drops packets from its own address.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnetwork::IpNetwork;
@@ -12,17 +16,20 @@ use model::subnet::{
 };
 use model::{Family, HostNetworks, NodeName};
 use swim::Snapshot;
+use topology::LARGE_GATEWAY_POOL;
 use topology::record::{NODE, node_addresses};
 
 /// The default pool, and the half of the addresses for benchmarks (RFC 2544) that hosts rarely use.
 const POOLS: [Ipv4Addr; 2] = [Ipv4Addr::new(172, 30, 0, 0), Ipv4Addr::new(198, 19, 0, 0)];
+/// The usual blocks of IPv6, and those of one pool of IPv4.
+const USUAL_BLOCKS: usize = 256;
 const POOL_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x6e65, 0x7464, 0, 0, 0, 0, 0);
 
 /// The addresses that the rest of the cluster uses.
 #[derive(Debug, Default)]
 pub struct Taken {
     /// See [`taken`].
-    pub blocks: Vec<IpNetwork>,
+    pub blocks: BTreeSet<IpNetwork>,
     pub nodes: Vec<IpAddr>,
     /// Those of networks, which a block must not widen into.
     pub subnets: Vec<IpNetwork>,
@@ -30,7 +37,7 @@ pub struct Taken {
 
 /// Blocks that belong to other nodes. If two nodes published the same block concurrently, the one
 /// whose name sorts first wins.
-pub fn taken(node: &NodeName, snapshot: &Snapshot) -> Vec<IpNetwork> {
+pub fn taken(node: &NodeName, snapshot: &Snapshot) -> BTreeSet<IpNetwork> {
     let own = snapshot.tables.get(node);
     let is_told = own.is_some_and(|it| it.get(NODE).is_some());
     let others = snapshot.tables.iter();
@@ -51,12 +58,8 @@ pub fn choose(
     host: &HostNetworks,
 ) -> Vec<IpNetwork> {
     let is_taken = |block| {
-        let ranges = if is_wide_gateway(block) {
-            &taken.subnets
-        } else {
-            &taken.blocks
-        };
-        ranges.iter().any(|it| overlap(*it, block))
+        taken.blocks.contains(&block)
+            || is_wide_gateway(block) && taken.subnets.iter().any(|subnet| overlap(*subnet, block))
             || taken.nodes.iter().any(|it| block.contains(*it))
     };
     let fitted = |block| {
@@ -74,10 +77,14 @@ pub fn choose(
         let stays = |it: &IpNetwork| !is_taken(*it) && host.conflicting(*it).is_none();
         let is_free = |it: &IpNetwork| !is_taken(*it) && host.overlapping(*it).is_none();
         present.map(fitted).filter(stays).or_else(|| {
-            let mut all = candidates(family, last_octet(address))
-                .into_iter()
-                .map(fitted);
-            all.clone().find(is_free).or(all.next())
+            // Nodes of 0.10.0 refuse blocks of the large pool, so it is no way around the routes of a host.
+            let is_large = taken.blocks.len() >= USUAL_BLOCKS;
+            let all = || {
+                let further = is_large.then(|| further_candidates(family, address));
+                let usual = candidates(family, last_octet(address)).into_iter();
+                usual.chain(further.into_iter().flatten()).map(fitted)
+            };
+            all().find(is_free).or_else(|| all().next())
         })
     });
     blocks.collect()
@@ -95,7 +102,7 @@ fn widened(block: IpNetwork) -> IpNetwork {
         .unwrap_or(block)
 }
 
-/// All blocks of a family, the one that follows from a node's address first, then those that no node has for its own.
+/// The usual blocks of a family, the one that follows from a node's address first, then those that no node has for its own.
 fn candidates(family: Family, octet: u8) -> Vec<IpNetwork> {
     let numbers = (0..=u8::MAX).map(|step| octet.wrapping_add(step));
     let block = |(address, length): (IpAddr, u8)| IpNetwork::new(address, length).ok();
@@ -121,6 +128,31 @@ fn candidates(family: Family, octet: u8) -> Vec<IpNetwork> {
     }
 }
 
+/// The blocks for large clusters. Each node begins at another one, so that nodes which join together rarely collide.
+fn further_candidates(family: Family, address: IpAddr) -> impl Iterator<Item = IpNetwork> {
+    let first = match address {
+        IpAddr::V4(address) => u16::from_be_bytes([address.octets()[2], address.octets()[3]]),
+        IpAddr::V6(address) => address.segments().into_iter().fold(0, u16::wrapping_add),
+    };
+    (0..=u16::MAX).filter_map(move |step| {
+        let number = first.wrapping_add(step);
+        let (address, prefix) = match family {
+            Family::V4 => {
+                let offset = u32::from(number) << (32 - WIDE_GATEWAY_PREFIX);
+                (
+                    Ipv4Addr::from(u32::from(LARGE_GATEWAY_POOL.ip()) | offset).into(),
+                    NARROW_GATEWAY_PREFIX,
+                )
+            }
+            Family::V6 => (
+                Ipv6Addr::from(u128::from(POOL_V6) | (u128::from(number) << 64)).into(),
+                64,
+            ),
+        };
+        IpNetwork::new(address, prefix).ok()
+    })
+}
+
 const fn last_octet(address: IpAddr) -> u8 {
     match address {
         IpAddr::V4(address) => address.octets()[3],
@@ -140,7 +172,7 @@ mod tests {
             0,
             [192, 0, 2, 7].into(),
             &Taken {
-                blocks: read(taken),
+                blocks: read(taken).into_iter().collect(),
                 ..Taken::default()
             },
             &host,
@@ -157,7 +189,7 @@ mod tests {
                 tasks,
                 [192, 0, 2, 7].into(),
                 &Taken {
-                    blocks: vec![taken.parse().unwrap()],
+                    blocks: [taken.parse().unwrap()].into(),
                     nodes: taken.parse().into_iter().collect(),
                     subnets: vec!["198.19.5.0/24".parse().unwrap()],
                 },
@@ -188,7 +220,26 @@ mod tests {
     }
 
     #[test]
+    fn nodes_beyond_the_usual_pools_have_blocks_of_their_own() {
+        let mut taken = Taken::default();
+        let mut last = Vec::new();
+        // All addresses end alike, so that the usual blocks of both families run out.
+        for number in 0..600 {
+            let address = Ipv6Addr::new(0x2001, 0xdb8, 0, number, 0, 0, 0, 1).into();
+            last = choose(&[], 0, address, &taken, &HostNetworks::default());
+            assert!(
+                last.iter().all(|block| taken.blocks.insert(*block)),
+                "{last:?}"
+            );
+        }
+        assert_eq!(taken.blocks.len(), 1200);
+        assert_eq!(last[0].to_string(), "248.192.68.0/24");
+        assert_eq!(widened(last[0]).network(), last[0].network());
+    }
+
+    #[test]
     fn blocks_keep_clear_of_the_host_and_stay_while_they_can() {
+        assert!(chosen(&[], &[], "172.16.0.0/12 198.18.0.0/15").starts_with("172.30.7.0/24"));
         assert!(chosen(&[], &[], "172.16.0.0/12").starts_with("198.19.7.0/24"));
         assert!(chosen(&["172.30.7.0/24"], &[], "172.16.0.0/12").starts_with("172.30.7.0/24"));
         assert!(chosen(&["172.30.7.0/24"], &[], "172.30.7.9/32").starts_with("198.19.7.0/24"));

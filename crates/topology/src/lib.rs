@@ -28,3 +28,8 @@ pub use topology::{
     Task, TaskId, ThinEndpoint, Topology, owner, service_identity,
 };
 pub use validate::{NAMESPACES, Place, complete, validate};
+
+/// The part of the reserved range (RFC 1112 §4) in which gateway blocks of large clusters may be. No network routes it.
+pub const LARGE_GATEWAY_POOL: ipnetwork::Ipv4Network =
+    ipnetwork::Ipv4Network::new_checked(std::net::Ipv4Addr::new(248, 0, 0, 0), 6)
+        .expect("it is a prefix");

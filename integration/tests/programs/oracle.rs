@@ -260,7 +260,7 @@ impl Sent {
 fn is_group(address: &Address) -> bool {
     let octets = address.octets();
     if address.is_v4() {
-        octets[12] >= 224
+        octets[12] >= 224 && !(248..252).contains(&octets[12])
     } else {
         octets[0] == 0xff
     }

@@ -177,7 +177,7 @@ impl Simulation<'_> {
                     return Ok(Outcome::Stack);
                 }
                 let source = self.source();
-                if source.is_martian() || (is_outside && self.tables.is_own(source)) {
+                if is_outside && (source.is_martian() || self.tables.is_own(source)) {
                     return Err(DropReason::Martian.into());
                 }
                 if is_outside {

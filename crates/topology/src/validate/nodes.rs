@@ -149,7 +149,7 @@ fn read_one(
     let address = report.required(&node.value.address, key("address"));
     let address = address.and_then(|text| underlay_address(text, report));
     let mut gateway = PerFamily::default();
-    for block in ranges::subnets(&node.value.gateway, "gateway block", report).iter() {
+    for block in ranges::gateway_blocks(&node.value.gateway, report).iter() {
         let range = Range {
             what: BLOCK,
             subnet: block.value,
@@ -294,14 +294,14 @@ fn check_blocks(nodes: &Nodes, report: &mut Report) {
     blocks.retain(|it| !(nodes.pools.is_empty() && is_wide_gateway(it.subnet)));
     blocks.sort_by_key(|block| block.line);
     let given = blocks.partition_point(|block| block.line.is_none());
-    for index in given..blocks.len() {
-        for other in &blocks[..index] {
-            ranges::clash(
-                blocks[index],
-                *other,
-                "gateway addresses are unique in the cluster",
-                report,
-            );
-        }
+    let mut earlier = ranges::RangeIndex::of(&blocks[..given]);
+    for block in &blocks[given..] {
+        ranges::apart(
+            *block,
+            &earlier,
+            "gateway addresses are unique in the cluster",
+            report,
+        );
+        earlier.insert(*block);
     }
 }

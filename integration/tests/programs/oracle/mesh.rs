@@ -60,7 +60,7 @@ impl Oracle {
                     return Ok(Action::Pass);
                 }
                 let is_own = self.contents.addresses.contains_key(&reading.source);
-                if is_martian(&reading.source) || (task.is_none() && is_own) {
+                if task.is_none() && (is_martian(&reading.source) || is_own) {
                     return Err(DropReason::Martian);
                 }
                 match self.open_published(packet, &reading, &service, task) {
