@@ -1,5 +1,7 @@
 //! Which CPU does what, and how busy they are.
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs;
 use std::time::Duration;
 
@@ -72,17 +74,32 @@ pub(super) fn of_threads(pid: i32) -> Result<f64> {
     Ok(times.sum::<f64>() / 1e9)
 }
 
+/// How often each thread of a process has gone to sleep, and so has been woken.
+pub(super) fn wake_ups(pid: i32) -> Result<BTreeMap<OsString, u64>> {
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))?.flatten();
+    let counts = threads.filter_map(|thread| {
+        let text = fs::read_to_string(thread.path().join("status")).ok()?;
+        let count = text
+            .lines()
+            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+        Some((thread.file_name(), count.trim().parse().ok()?))
+    });
+    Ok(counts.collect())
+}
+
+/// CPU time in seconds of a process, with its ended threads and children.
+pub(super) fn of_process(pid: i32) -> Result<f64> {
+    let text = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    let (_, fields) = text.rsplit_once(") ").context("no name of the process")?;
+    let times = fields.split(' ').skip(11).take(4).map(str::parse::<f64>);
+    Ok(times.sum::<Result<f64, _>>()? / TICKS_PER_SECOND)
+}
+
 /// Waits, and returns the per cent of one CPU that a process and its ended children have used meanwhile.
 pub(super) fn share(pid: i32, time: Duration) -> Result<f64> {
-    let ticks = || -> Result<f64> {
-        let text = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        let (_, fields) = text.rsplit_once(") ").context("no name of the process")?;
-        let times = fields.split(' ').skip(11).take(4).map(str::parse::<f64>);
-        Ok(times.sum::<Result<_, _>>()?)
-    };
-    let before = ticks()?;
+    let before = of_process(pid)?;
     std::thread::sleep(time);
-    Ok(100.0 * (ticks()? - before) / TICKS_PER_SECOND / time.as_secs_f64())
+    Ok(100.0 * (of_process(pid)? - before) / time.as_secs_f64())
 }
 
 /// Idle, waiting for a disk, or taken by the hypervisor.

@@ -41,6 +41,9 @@ const SETTLE: Duration = Duration::from_secs(15);
 /// Long enough for one collection of flows.
 const IDLE_ROUND: Duration = Duration::from_secs(10);
 
+/// The processes of [`Cluster::cpu_times`]. The last one also sends the requests.
+const PROCESSES: [&str; 3] = ["manager", "worker", "simulated"];
+
 pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
     progress("cluster-scale: ten published services of ten replicas");
 
@@ -50,7 +53,9 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
 
     progress("cluster-scale: 2,000 of them");
     let mut large = Cluster::with_local_tasks("large")?;
+    let before = large.cpu_times()?;
     let programmed = large.program(on_networks(10_000..12_000))?;
+    let after = large.cpu_times()?;
     let (change, cost) = large.changes(4 * effort.rounds)?;
     progress(&format!(
         "  CPU of a change: {:.1} ms against {:.1} ms",
@@ -62,7 +67,23 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
         change,
         large.local_changes(effort.rounds)?,
         Row::absolute(NAME, "change-flat", cost / small_cost, "times"),
-        Row::absolute(NAME, "idle", large.idle("n2", effort.rounds)?, "%"),
+    ]);
+    rows.extend(
+        PROCESSES
+            .iter()
+            .zip(after)
+            .zip(before)
+            .map(|((process, after), before)| {
+                Row::absolute(
+                    NAME,
+                    &format!("programmed-cpu-{process}"),
+                    after - before,
+                    "s",
+                )
+            }),
+    );
+    rows.extend(large.idle("n2", "", effort.rounds)?);
+    rows.extend([
         Row::absolute(NAME, "memory", large.memory("n2")?, "MB"),
         Row::absolute(NAME, "memory-small", small.memory("n2")?, "MB"),
         Row::absolute(NAME, "memory-manager", large.memory("n1")?, "MB"),
@@ -85,8 +106,7 @@ pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
     let mut medium = Cluster::start("medium")?;
     medium.add_networks()?;
     medium.program(on_networks(10_000..10_500))?;
-    let share = medium.idle("n1", effort.rounds)?;
-    rows.push(Row::absolute(NAME, "idle-manager", share, "%"));
+    rows.extend(medium.idle("n1", "-manager", effort.rounds)?);
     medium.retire();
     Ok(rows)
 }
@@ -327,14 +347,33 @@ impl Cluster {
         Ok(target)
     }
 
-    /// Per cent of a CPU that a netd uses without changes. The median leaves out an audit, which has a budget of its own.
-    fn idle(&self, node: &str, rounds: usize) -> Result<f64> {
+    /// The CPU seconds of the [`PROCESSES`] so far.
+    fn cpu_times(&self) -> Result<[f64; 3]> {
+        let of_node = |node| cpu::of_process(self.lab.daemon(node)?.pid);
+        let own = cpu::of_process(i32::try_from(std::process::id())?)?;
+        Ok([of_node("n1")?, of_node("n2")?, own])
+    }
+
+    /// Per cent of a CPU that a netd uses without changes, and its wake-ups. The median leaves out an audit, which has a
+    /// budget of its own.
+    fn idle(&self, node: &str, suffix: &str, rounds: usize) -> Result<[Row; 2]> {
         std::thread::sleep(SETTLE);
         let pid = self.lab.daemon(node)?.pid;
-        let shares = (0..rounds).map(|_| cpu::share(pid, IDLE_ROUND));
-        Ok(median(&shares.collect::<Result<Vec<_>>>()?)
-            .context("no round")?
-            .0)
+        let (mut shares, mut rates) = (Vec::new(), Vec::new());
+        for _ in 0..rounds {
+            let before = cpu::wake_ups(pid)?;
+            shares.push(cpu::share(pid, IDLE_ROUND)?);
+            let after = cpu::wake_ups(pid)?.into_iter();
+            let new = after.map(|(thread, count)| {
+                count.saturating_sub(before.get(&thread).copied().unwrap_or(0))
+            });
+            rates.push(new.sum::<u64>() as f64 / IDLE_ROUND.as_secs_f64());
+        }
+        let row = |name, values: &[f64], unit| {
+            let (value, _) = median(values).context("no round")?;
+            anyhow::Ok(Row::absolute(NAME, &format!("{name}{suffix}"), value, unit))
+        };
+        Ok([row("idle", &shares, "%")?, row("wake-ups", &rates, "1/s")?])
     }
 
     /// Resident memory of a netd and the memory of its eBPF maps, in MB.

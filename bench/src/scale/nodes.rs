@@ -1,4 +1,4 @@
-//! `nodes`: one real manager with ever more simulated workers of 50 tasks each, as long as it keeps up.
+//! `nodes`: one real manager with ever more simulated workers of 50 tasks each, as long as it starts one more task in time.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,11 @@ const NAME: &str = "nodes";
 const TASKS_PER_NODE: usize = 50;
 const REPLICAS: usize = 100;
 /// A manager that needs longer for a stage does not keep up.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(180);
+/// The numbers of workers.
+const STAGES: [usize; 5] = [250, 1000, 2000, 5000, 10_000];
+/// A stage is reached if one more task takes less.
+const TASK_LIMIT_MS: f64 = 200.0;
 
 pub(crate) fn run(effort: &Effort) -> Result<Vec<Row>> {
     let mut files = getrlimit(Resource::Nofile);
@@ -33,11 +37,16 @@ pub(crate) fn run(effort: &Effort) -> Result<Vec<Row>> {
         services: 0,
     };
     let (mut rows, mut reached) = (Vec::new(), 0);
-    for count in [250, 2000, 4000, 8000] {
+    for count in STAGES {
         progress(&format!("nodes: {count}"));
         let joined = cluster.workers.grow(count, &manager, &token);
         match joined.and_then(|()| cluster.stage(count, count - reached, effort)) {
-            Ok(more) => rows.extend(more),
+            Ok((more, task_ms)) => {
+                rows.extend(more);
+                if task_ms >= TASK_LIMIT_MS {
+                    break;
+                }
+            }
             Err(error) => {
                 progress(&format!("  the manager does not keep up: {error:#}"));
                 break;
@@ -61,8 +70,8 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Fills the `new` ones of `count` workers with tasks, and measures.
-    fn stage(&mut self, count: usize, new: usize, effort: &Effort) -> Result<Vec<Row>> {
+    /// Fills the `new` ones of `count` workers with tasks, and measures. Also returns the milliseconds for one more task.
+    fn stage(&mut self, count: usize, new: usize, effort: &Effort) -> Result<(Vec<Row>, f64)> {
         wait::until(TIMEOUT, "all nodes are ready", || {
             ready_nodes(&self.lab) > count
         })?;
@@ -81,12 +90,13 @@ impl Cluster {
             "{ready} nodes are ready, and {failures} sessions have ended"
         );
         let row = |name, value, unit| Row::absolute(NAME, &format!("{name}-{count}"), value, unit);
-        Ok(vec![
+        let rows = vec![
             row("fill", (new * TASKS_PER_NODE) as f64 / filled, "1/s"),
             row("task", start * 1e3, "ms"),
             row("idle", idle, "%"),
             row("memory", managers::resident(pid)?, "MB"),
-        ])
+        ];
+        Ok((rows, start * 1e3))
     }
 
     /// Creates services; returns the seconds until workers have all their tasks.
