@@ -1,6 +1,6 @@
 //! The blocks of addresses by which this node's tasks leave it, where managers assign all other addresses.
 //!
-//! They follow from the last octet of the node's address, as where files say what nodes have. Where addresses of two
+//! They follow from the last byte of the node's address, as where files say what nodes have. Where addresses of two
 //! nodes end alike, or the host uses the block, the node takes another one. It takes a wide block when it has more
 //! tasks than a narrow one holds.
 //!
@@ -28,25 +28,33 @@ const POOL_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x6e65, 0x7464, 0, 0, 0, 0, 0);
 /// The addresses that the rest of the cluster uses.
 #[derive(Debug, Default)]
 pub struct Taken {
-    /// See [`taken`].
+    /// The narrow blocks of other nodes.
     pub blocks: BTreeSet<IpNetwork>,
+    /// Those of them that this node may keep: of two nodes that have published the same block, the first by name wins.
+    pub yielded: BTreeSet<IpNetwork>,
     pub nodes: Vec<IpAddr>,
     /// Those of networks, which a block must not widen into.
     pub subnets: Vec<IpNetwork>,
 }
 
-/// Blocks that belong to other nodes. If two nodes published the same block concurrently, the one
-/// whose name sorts first wins.
-pub fn taken(node: &NodeName, snapshot: &Snapshot) -> BTreeSet<IpNetwork> {
-    let own = snapshot.tables.get(node);
-    let is_told = own.is_some_and(|it| it.get(NODE).is_some());
-    let others = snapshot.tables.iter();
-    let others = others.filter(|(name, _)| *name != node && (!is_told || *name < node));
-    others
-        .filter_map(|(_, table)| node_addresses(table.get(NODE)?))
-        .flat_map(|(_, blocks)| blocks)
-        .filter(|it| !is_wide_gateway(*it))
-        .collect()
+impl Taken {
+    /// Reads the blocks of the nodes other than `node`.
+    pub fn read_blocks(&mut self, node: &NodeName, snapshot: &Snapshot) {
+        let own = snapshot.tables.get(node);
+        let is_published = own.is_some_and(|table| table.get(NODE).is_some());
+        let (mut winning, mut losing) = (BTreeSet::new(), BTreeSet::new());
+        for (name, table) in snapshot.tables.iter().filter(|(name, _)| *name != node) {
+            let addresses = table.get(NODE).and_then(|body| node_addresses(body));
+            let blocks = addresses.into_iter().flat_map(|(_, blocks)| blocks);
+            let narrow = blocks.filter(|block| !is_wide_gateway(*block));
+            if is_published && name > node {
+                losing.extend(narrow);
+            } else {
+                winning.extend(narrow);
+            }
+        }
+        (self.blocks, self.yielded) = (&winning | &losing, &losing - &winning);
+    }
 }
 
 /// A block of each family for so many tasks: the present one unless it is taken, else the first that is free.
@@ -59,6 +67,7 @@ pub fn choose(
 ) -> Vec<IpNetwork> {
     let is_taken = |block| {
         taken.blocks.contains(&block)
+            && !(present.contains(&block) && taken.yielded.contains(&block))
             || is_wide_gateway(block) && taken.subnets.iter().any(|subnet| overlap(*subnet, block))
             || taken.nodes.iter().any(|it| block.contains(*it))
     };
@@ -78,10 +87,14 @@ pub fn choose(
         let is_free = |it: &IpNetwork| !is_taken(*it) && host.overlapping(*it).is_none();
         present.map(fitted).filter(stays).or_else(|| {
             // Nodes of 0.10.0 refuse blocks of the large pool, so it is no way around the routes of a host.
-            let is_large = taken.blocks.len() >= USUAL_BLOCKS;
+            let of_family = taken
+                .blocks
+                .iter()
+                .filter(|block| Family::of_subnet(**block) == family);
+            let is_large = of_family.count() >= USUAL_BLOCKS;
             let all = || {
                 let further = is_large.then(|| further_candidates(family, address));
-                let usual = candidates(family, last_octet(address)).into_iter();
+                let usual = candidates(family, last_byte(address)).into_iter();
                 usual.chain(further.into_iter().flatten()).map(fitted)
             };
             all().find(is_free).or_else(|| all().next())
@@ -103,8 +116,8 @@ fn widened(block: IpNetwork) -> IpNetwork {
 }
 
 /// The usual blocks of a family, the one that follows from a node's address first, then those that no node has for its own.
-fn candidates(family: Family, octet: u8) -> Vec<IpNetwork> {
-    let numbers = (0..=u8::MAX).map(|step| octet.wrapping_add(step));
+fn candidates(family: Family, byte: u8) -> Vec<IpNetwork> {
+    let numbers = (0..=u8::MAX).map(|step| byte.wrapping_add(step));
     let block = |(address, length): (IpAddr, u8)| IpNetwork::new(address, length).ok();
     match family {
         Family::V4 => {
@@ -120,7 +133,7 @@ fn candidates(family: Family, octet: u8) -> Vec<IpNetwork> {
         }
         Family::V6 => {
             let pool = u128::from(POOL_V6);
-            let number = |high: u8| u128::from(u16::from_be_bytes([high, octet]));
+            let number = |high: u8| u128::from(u16::from_be_bytes([high, byte]));
             let addresses = (0..=u8::MAX).map(|it| Ipv6Addr::from(pool | (number(it) << 64)));
             let blocks = addresses.filter_map(|it| block((it.into(), 64)));
             blocks.collect()
@@ -153,7 +166,7 @@ fn further_candidates(family: Family, address: IpAddr) -> impl Iterator<Item = I
     })
 }
 
-const fn last_octet(address: IpAddr) -> u8 {
+const fn last_byte(address: IpAddr) -> u8 {
     match address {
         IpAddr::V4(address) => address.octets()[3],
         IpAddr::V6(address) => address.octets()[15],
@@ -192,6 +205,7 @@ mod tests {
                     blocks: [taken.parse().unwrap()].into(),
                     nodes: taken.parse().into_iter().collect(),
                     subnets: vec!["198.19.5.0/24".parse().unwrap()],
+                    ..Taken::default()
                 },
                 &HostNetworks::default(),
             )[0]
@@ -217,6 +231,22 @@ mod tests {
         assert_eq!(other, "198.19.7.0/24 fd00:6e65:7464:107::/64");
         let third = chosen(&own, &[own[0], own[1], "198.19.7.0/24"], "");
         assert_eq!(third, "198.19.8.0/24 fd00:6e65:7464:107::/64");
+    }
+
+    #[test]
+    fn a_node_that_loses_its_block_takes_none_of_another_node() {
+        let [own, next] = ["172.30.7.0/24", "198.19.7.0/24"].map(|text| text.parse().unwrap());
+        let block = |yielded: &[IpNetwork]| {
+            let taken = Taken {
+                blocks: [own, next].into(),
+                yielded: yielded.iter().copied().collect(),
+                ..Taken::default()
+            };
+            let host = HostNetworks::default();
+            choose(&[own], 0, [192, 0, 2, 7].into(), &taken, &host)[0].to_string()
+        };
+        assert_eq!(block(&[own, next]), "172.30.7.0/24");
+        assert_eq!(block(&[next]), "198.19.8.0/24");
     }
 
     #[test]

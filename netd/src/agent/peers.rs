@@ -173,7 +173,7 @@ impl Peers {
         );
         self.feed.update(&snapshot, &self.memory, now);
         if std::mem::take(&mut self.feed.has_other_nodes) {
-            self.taken.blocks = gateway::taken(&self.place.node, &snapshot);
+            self.taken.read_blocks(&self.place.node, &snapshot);
             self.taken.nodes = Vec::from_iter(self.cluster.addresses());
         }
         snapshot

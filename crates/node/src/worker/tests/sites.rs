@@ -140,6 +140,7 @@ impl Sites {
         for id in self.nodes.keys().copied().collect::<Vec<_>>() {
             let others = self.nodes.iter().filter(|(it, _)| **it != id);
             let used = gateway::Taken {
+                yielded: [].into(),
                 blocks: others
                     .clone()
                     .flat_map(|(_, it)| it.gateway.clone())
