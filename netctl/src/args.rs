@@ -305,8 +305,8 @@ pub(crate) enum EndpointVerb {
     /// Stop sending new connections to an endpoint, on all nodes
     ///
     /// The endpoint keeps its connections, and gets new ones only if its service has no other ready endpoint. Once all
-    /// nodes have confirmed and its connections have ended, its task can be stopped. Nodes that do not confirm within
-    /// two seconds are listed, and the exit status is 1.
+    /// nodes that can send to it have confirmed and its connections have ended, its task can be stopped. Nodes that do
+    /// not confirm within two seconds are listed, and the exit status is 1.
     ///
     /// Run this on the endpoint's node, or select that node's netd with --socket.
     Drain(Changed),

@@ -13,7 +13,7 @@ pub(crate) use state::{describe, has_ended, is_current, is_job};
 
 use std::time::{Duration, SystemTime};
 
-use api::cluster::{Service, ServiceSpec, Task};
+use api::cluster::{Service, Task};
 use compose::Condition;
 
 use counters::Counters;
@@ -128,25 +128,6 @@ impl Judge {
             Rules::Counters(it) => it.observe(service, tasks, self.is_submitted, now),
             Rules::Slots(it) => it.observe(service, tasks, self.is_submitted, now),
         }
-    }
-}
-
-impl Goal {
-    /// Whether nodes may have to apply the command's change although no task starts or stops, as for another port or policy.
-    /// Managers do not learn when they have.
-    pub(crate) fn concerns_nodes(self, service: &Service) -> bool {
-        let for_nodes = |spec: &ServiceSpec| {
-            let mut spec = spec.clone();
-            spec.labels.retain(|name, _| name.starts_with("netd."));
-            ServiceSpec {
-                mode: service.spec.mode,
-                docker: None,
-                ..spec
-            }
-        };
-        let previous = service.previous_spec.as_ref();
-        self != Self::Scale
-            && previous.is_some_and(|previous| for_nodes(previous) != for_nodes(&service.spec))
     }
 }
 

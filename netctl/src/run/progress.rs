@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use api::cluster::{Authority, NetworkChange, Rotation, Service, Task};
+use api::cluster::{Authority, NetworkChange, Rotation, Service, ServiceSpec, Task};
 use api::{Client, ClientError, NodeApi as _, Subject};
 use tokio::time::{self, Instant};
 
@@ -20,11 +20,46 @@ const STEADY: Duration = Duration::from_secs(1);
 /// How long managers may be unresponsive; a new leader is elected within a second or two.
 pub(super) const SILENCE: Duration = Duration::from_secs(20);
 
+/// Whether nodes have to apply a command's change even if no task starts or stops, as for another port or policy.
+/// Managers do not learn when they have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reach {
+    Nodes,
+    Managers,
+}
+
+impl Reach {
+    pub(super) const fn of_creation(spec: &ServiceSpec) -> Self {
+        if spec.ports.is_empty() {
+            Self::Managers
+        } else {
+            Self::Nodes
+        }
+    }
+
+    pub(super) fn of_update(before: &ServiceSpec, after: &ServiceSpec) -> Self {
+        let for_nodes = |spec: &ServiceSpec| {
+            let mut spec = spec.clone();
+            spec.labels.retain(|name, _| name.starts_with("netd."));
+            ServiceSpec {
+                mode: after.mode,
+                docker: None,
+                ..spec
+            }
+        };
+        if for_nodes(before) == for_nodes(after) {
+            Self::Managers
+        } else {
+            Self::Nodes
+        }
+    }
+}
+
 /// Waits for all services together, as `detach` says. To interrupt it is no failure.
 pub(super) async fn services(
     client: &Client,
     services: &[String],
-    goal: Goal,
+    goal: (Goal, Reach),
     detach: Detach,
 ) -> Result<(), Failure> {
     if detach.detach {
@@ -49,10 +84,13 @@ struct Awaited<'a> {
     status: Option<Status>,
     /// The first of the looks in a row at which it had converged.
     reached: Option<Instant>,
-    concerns_nodes: bool,
 }
 
-async fn converge(client: &Client, names: &[String], goal: Goal) -> Result<(), Failure> {
+async fn converge(
+    client: &Client,
+    names: &[String],
+    (goal, reach): (Goal, Reach),
+) -> Result<(), Failure> {
     let begin = Instant::now();
     // The judge compares only its own times, so they can be monotonic.
     let now = || SystemTime::UNIX_EPOCH + begin.elapsed();
@@ -61,7 +99,6 @@ async fn converge(client: &Client, names: &[String], goal: Goal) -> Result<(), F
         judge: Judge::of_service(goal, now()),
         status: None,
         reached: None,
-        concerns_nodes: true,
     }));
     let mut changes = Changes::of(client, Subject::Service, names);
     let (mut line, mut heard, mut warnings) = (Line::default(), begin, Vec::new());
@@ -85,8 +122,7 @@ async fn converge(client: &Client, names: &[String], goal: Goal) -> Result<(), F
             let status = awaited.judge.observe(&service, &tasks, now());
             awaited.reached = (status.convergence == Convergence::Reached)
                 .then(|| awaited.reached.unwrap_or(heard));
-            (awaited.status, awaited.concerns_nodes) =
-                (Some(status), goal.concerns_nodes(&service));
+            awaited.status = Some(status);
         }
         let statuses = || open.iter().filter_map(|awaited| awaited.status.as_ref());
         line.show_all(&Vec::from_iter(
@@ -98,9 +134,9 @@ async fn converge(client: &Client, names: &[String], goal: Goal) -> Result<(), F
         }
         let is_quiet = changes.were_quiet_for(STEADY);
         let done = open.extract_if(.., |awaited| {
-            awaited
-                .reached
-                .is_some_and(|since| heard - since >= STEADY || is_quiet && !awaited.concerns_nodes)
+            awaited.reached.is_some_and(|since| {
+                heard - since >= STEADY || is_quiet && reach == Reach::Managers
+            })
         });
         warnings.extend(done.filter_map(|awaited| awaited.status?.warning));
     }

@@ -9,6 +9,7 @@ use api::{Accepted, Client, ClientError, NodeApi as _, Resource};
 use super::each::{each, remove_each};
 use super::logs::{self, Origin};
 use super::print::{self, say, warn};
+use super::progress::Reach;
 use super::{conflict, image, login, progress, upkeep};
 use crate::args::Verbs;
 use crate::args::managed::{Detach, ServiceVerb, Tasks};
@@ -61,17 +62,21 @@ pub(super) async fn execute(
         } => return scale(client, (&scales, keep_previous), detach, out).await,
         ServiceVerb::Restart { name, detach } => (
             detach,
-            Goal::NewSpec,
+            (Goal::NewSpec, Reach::Nodes),
             accepted(client.restart_service(&name).await?),
         ),
-        ServiceVerb::Create(it) => (it.detach, Goal::NewSpec, create(client, *it).await?),
+        ServiceVerb::Create(it) => {
+            let detach = it.detach;
+            let (id, reach) = create(client, *it).await?;
+            (detach, (Goal::NewSpec, reach), id)
+        }
         ServiceVerb::Update(it) => match update(client, &it).await? {
-            (id, true) => return say(&[id], out),
-            (id, false) => (it.detach, Goal::NewSpec, id),
+            (id, _, true) => return say(&[id], out),
+            (id, reach, false) => (it.detach, (Goal::NewSpec, reach), id),
         },
         ServiceVerb::Rollback { name, detach } => (
             detach,
-            Goal::Rollback,
+            (Goal::Rollback, Reach::Nodes),
             accepted(client.roll_back(&name, None).await?),
         ),
     };
@@ -123,27 +128,28 @@ async fn scale(
         Ok(format!("{name} scaled to {replicas}"))
     };
     each(&names, scale).await?.report(out)?;
-    progress::services(client, &names, Goal::Scale, detach).await
+    progress::services(client, &names, (Goal::Scale, Reach::Managers), detach).await
 }
 
 /// Returns the ID of the service.
-async fn create(client: &Client, args: Create) -> Result<String, ClientError> {
+async fn create(client: &Client, args: Create) -> Result<(String, Reach), ClientError> {
     let has_login = args.with_registry_auth;
     let mut spec = args.spec();
     if has_login {
         add_login(&mut spec);
     }
     super::lifts::adapt(client, [&mut spec.labels].into_iter()).await?;
-    client.create_service(&spec).await.map(accepted)
+    let id = accepted(client.create_service(&spec).await?);
+    Ok((id, Reach::of_creation(&spec)))
 }
 
 /// Returns the ID of the service, and whether an earlier update stays paused, as after a change of restrictions.
-async fn update(client: &Client, update: &Update) -> Result<(String, bool), ClientError> {
-    let (mut warnings, mut pause) = (Vec::new(), None);
+async fn update(client: &Client, update: &Update) -> Result<(String, Reach, bool), ClientError> {
+    let (mut warnings, mut pause, mut reach) = (Vec::new(), None, Reach::Nodes);
     let answer = conflict::retry(async || {
         warnings.clear();
         let service = client.service(&update.name).await?;
-        let (version, mut spec) = (service.version, service.spec);
+        let (version, mut spec) = (service.version, service.spec.clone());
         let before = spec.task.container.as_ref().map(|it| it.image.clone());
         let (mut options, mode) = (update.clone(), spec.mode);
         options.allocated = service.ports;
@@ -158,6 +164,7 @@ async fn update(client: &Client, update: &Update) -> Result<(String, bool), Clie
             image::pin(client, &mut spec, before).await?;
         }
         super::lifts::adapt(client, [&mut spec.labels].into_iter()).await?;
+        reach = Reach::of_update(&service.spec, &spec);
         let change = Change { version, spec };
         client.update_service(&service.id, &change).await
     });
@@ -165,7 +172,7 @@ async fn update(client: &Client, update: &Update) -> Result<(String, bool), Clie
     warn(&warnings);
     let id = accepted(answer?);
     let stays_paused = pause.is_some() && client.service(&id).await?.update == pause;
-    Ok((id, stays_paused))
+    Ok((id, reach, stays_paused))
 }
 
 /// Prints the managers' warnings about a service, and returns its ID.

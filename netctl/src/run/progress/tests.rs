@@ -9,7 +9,7 @@ use super::*;
 use crate::output::Shown as _;
 
 /// Waits for three services that have converged. Returns the beginning of each look at a service; no `mark` is a manager of 0.10.0.
-async fn looks(goal: Goal, service: Service, mark: Option<Mark>) -> Vec<String> {
+async fn looks(goal: (Goal, Reach), service: Service, mark: Option<Mark>) -> Vec<String> {
     let looks = Arc::new(Mutex::new(Vec::new()));
     let noted = looks.clone();
     let service = Service {
@@ -57,49 +57,33 @@ async fn services_are_awaited_together_and_stay_steady_only_if_nodes_have_work()
         is_settled: true,
         unchanged_ms: Some(5000),
     };
-    let updated = |label: &str| {
-        let mut service = Service::example();
-        service.previous_spec = Some(service.spec.clone());
-        service
-            .spec
-            .labels
-            .insert(label.to_owned(), "new".to_owned());
-        service
+    let spec = Service::example().spec;
+    let labelled = |label: &str| {
+        let mut after = spec.clone();
+        after.labels.insert(label.to_owned(), "new".to_owned());
+        (Goal::NewSpec, Reach::of_update(&spec, &after))
+    };
+    let scale = (Goal::Scale, Reach::Managers);
+    let unchanged_for = |unchanged_ms| {
+        Some(Mark {
+            unchanged_ms,
+            ..quiet
+        })
+    };
+    let unsettled = Mark {
+        is_settled: false,
+        ..quiet
     };
     let cases = [
-        (Goal::Scale, updated("netd.allow.from"), Some(quiet), false),
-        (
-            Goal::NewSpec,
-            updated("team"),
-            Some(Mark {
-                unchanged_ms: None,
-                ..quiet
-            }),
-            false,
-        ),
-        (Goal::NewSpec, updated("netd.allow.from"), Some(quiet), true),
-        (
-            Goal::Scale,
-            updated("team"),
-            Some(Mark {
-                unchanged_ms: Some(10),
-                ..quiet
-            }),
-            true,
-        ),
-        (
-            Goal::Scale,
-            updated("team"),
-            Some(Mark {
-                is_settled: false,
-                ..quiet
-            }),
-            true,
-        ),
-        (Goal::Scale, updated("team"), None, true),
+        (scale, Some(quiet), false),
+        (labelled("team"), unchanged_for(None), false),
+        (labelled("netd.handover"), Some(quiet), true),
+        (scale, unchanged_for(Some(10)), true),
+        (scale, Some(unsettled), true),
+        (scale, None, true),
     ];
-    let waits = cases.map(|(goal, service, mark, is_steady)| async move {
-        let looks = looks(goal, service, mark).await;
+    let waits = cases.map(|(goal, mark, is_steady)| async move {
+        let looks = looks(goal, Service::example(), mark).await;
         assert_eq!(looks[..3], ["a", "b", "c"]);
         assert_eq!(looks.len() > 3, is_steady, "{goal:?} {mark:?}");
     });
