@@ -276,10 +276,9 @@ impl Cluster {
         }
         let time = begin.elapsed().as_secs_f64();
         let status = self.lab.ask("n2", "status")?;
-        let endpoints = self.lab.ask("n2", "endpoints")?;
-        let endpoints = endpoints.as_array().into_iter().flatten();
-        let backends = endpoints.filter(|it| it["Local"] == false && it["State"] == "ready");
-        let count = backends.count() as u64;
+        // A list of all endpoints would have the worker join what it does not hold, before its memory is measured.
+        let counted = |name: &str| status["Counts"][name].as_u64().unwrap_or_default();
+        let count = counted("Endpoints") - counted("LocalEndpoints");
         ensure!(
             status["State"] == "ready" && count == self.tasks - self.ended,
             "the worker has {count} of {} backends: {status}",
