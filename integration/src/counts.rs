@@ -3,9 +3,9 @@
 //! An interpreter runs the compiled programs on a copy of the maps of two real data planes. The kernel runs each packet,
 //! too, and has to return the same verdict and frame.
 
+mod calls;
 mod cluster;
 mod frame;
-mod helpers;
 mod machine;
 mod maps;
 

@@ -10,7 +10,7 @@ use model::NodeName;
 /// A message of memberlist.
 pub(crate) type Packet = Message<Arc<str>, SocketAddr>;
 
-/// What the detector learns from a datagram.
+/// The input of the detector from a datagram.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Signal {
     /// A member probes this node.

@@ -1,4 +1,4 @@
-//! What two members exchange when they hold the tables of many others.
+//! The messages between two members that hold the tables of many others.
 
 use std::time::Instant;
 
