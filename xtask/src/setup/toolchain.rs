@@ -69,6 +69,12 @@ impl Toolchain {
             .env_remove("CARGO_INCREMENTAL")
             .env_remove("CARGO_TARGET_DIR")
             .env_remove("CARGO_BUILD_TARGET_DIR");
+        // Settings of a profile are meant for user space. With several codegen units, the verifier refuses the programs.
+        for (name, _) in env::vars_os() {
+            if name.as_encoded_bytes().starts_with(b"CARGO_PROFILE_") {
+                cargo.env_remove(name);
+            }
+        }
         cargo
     }
 }
