@@ -10,6 +10,7 @@ mod host_ports;
 mod node_info;
 mod predecessors;
 mod ranking;
+mod unmatched;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,14 +33,17 @@ use crate::volumes::{self, ties};
 use failures::Failures;
 use node_info::NodeSet;
 use ranking::Ranking;
+use unmatched::Unmatched;
 
 /// Assigns tasks to nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Scheduler {
-    /// Tasks for which there was no node, or whose node is not committed yet.
+    /// Tasks for which there was no room, or whose node is not committed yet.
     waiting: BTreeSet<Id>,
     /// Those of them that share the network of another task.
     waiting_guests: BTreeSet<Id>,
+    /// The other tasks without a node.
+    unmatched: Unmatched,
     failures: Failures,
     nodes: NodeSet,
     /// Tasks that wait for host ports of their own.
@@ -112,6 +116,16 @@ impl Scheduler {
         #[cfg(test)]
         hosts.check(draft);
         for ((is_free, service, generation, _), mut group) in groups {
+            let stored = draft.get::<Task>(group[0].id);
+            let stored = stored.filter(|task| is_free && Unmatched::can_hold(task));
+            if let Some(reason) = stored.and_then(|task| fit::unmatched(task, hosts.all_mut())) {
+                for task in &group {
+                    refuse(draft, task, &format!("no suitable node ({reason})"));
+                    self.waiting.remove(&task.id);
+                    self.unmatched.insert(task);
+                }
+                continue;
+            }
             // In a takeover, tasks fail until their database is up, and each has its files on its own node.
             let is_moving = draft
                 .get::<Service>(service)
@@ -143,6 +157,7 @@ impl Scheduler {
             .any(has_changed);
         let (mut new, mut has_started) = (BTreeSet::new(), false);
         for id in draft.changed(Kind::Task) {
+            self.unmatched.remove(id);
             let task = draft.get::<Task>(id);
             if task.is_some_and(|task| is_waiting(task)) {
                 new.insert(id);
@@ -162,6 +177,7 @@ impl Scheduler {
         }
         self.failures.forget(draft.time());
         new.extend(self.waiting_guests.iter().filter(|_| has_started));
+        new.extend(self.unmatched.take_due(draft));
         self.waiting.extend(&new);
         let due = if has_room { &self.waiting } else { &new };
         let tasks = due.iter().filter_map(|id| draft.get(*id));

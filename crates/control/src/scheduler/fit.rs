@@ -67,19 +67,17 @@ pub(super) fn explain(task: &Task, hosts: &[NodeInfo]) -> String {
     }
     let mut counts: Vec<_> = counts.into_iter().collect();
     counts.sort_by_key(|(_, count)| Reverse(*count));
-    let texts = counts.into_iter().map(|(misfit, count)| {
-        let nodes = if count == 1 { "node" } else { "nodes" };
-        match misfit {
+    let texts = counts.into_iter().map(|(misfit_kind, count)| {
+        let nodes = noun(count);
+        match misfit_kind {
             Misfit::Unavailable => format!("{count} {nodes} not available for new tasks"),
             Misfit::Resources => {
                 let kinds = missing_resources(task, hosts);
                 format!("insufficient resources on {count} {nodes}: {kinds}")
             }
             Misfit::Constraints => {
-                format!(
-                    "scheduling constraints not satisfied on {count} {nodes}: {}",
-                    unmet_constraints(task, hosts)
-                )
+                let is_excluded = |host: &&NodeInfo| misfit(task, host) == Some(misfit_kind);
+                unmet_constraints(task, &Vec::from_iter(hosts.iter().filter(is_excluded)))
             }
             Misfit::Platform => format!("unsupported platform on {count} {nodes}"),
             Misfit::HostPort => format!("host-mode port already in use on {count} {nodes}"),
@@ -93,20 +91,30 @@ pub(super) fn explain(task: &Task, hosts: &[NodeInfo]) -> String {
     texts.collect::<Vec<_>>().join("; ")
 }
 
-/// The constraints that exclude any of the available nodes.
-fn unmet_constraints(task: &Task, hosts: &[NodeInfo]) -> String {
-    let hosts = Vec::from_iter(
-        hosts
-            .iter()
-            .filter(|it| misfit(task, it) == Some(Misfit::Constraints)),
-    );
+/// The reason of a task whose constraints no node meets, whether that node is available or not.
+pub(super) fn unmatched(task: &Task, hosts: &[NodeInfo]) -> Option<String> {
+    let is_excluded = |host: &NodeInfo| !meets(&host.node, &task.spec.placement.constraints);
+    (!hosts.is_empty() && hosts.iter().all(is_excluded))
+        .then(|| unmet_constraints(task, &Vec::from_iter(hosts)))
+}
+
+/// Names the constraints that exclude these nodes.
+fn unmet_constraints(task: &Task, hosts: &[&NodeInfo]) -> String {
     let all = task.spec.placement.constraints.iter();
-    let unmet = all.filter(|it| {
-        hosts
-            .iter()
-            .any(|host| !meets(&host.node, std::slice::from_ref(it)))
+    let unmet = all.filter(|constraint| {
+        let constraint = std::slice::from_ref(*constraint);
+        hosts.iter().any(|host| !meets(&host.node, constraint))
     });
-    Vec::from_iter(unmet.map(ToString::to_string)).join(", ")
+    format!(
+        "scheduling constraints not satisfied on {} {}: {}",
+        hosts.len(),
+        noun(hosts.len()),
+        Vec::from_iter(unmet.map(ToString::to_string)).join(", ")
+    )
+}
+
+const fn noun(count: usize) -> &'static str {
+    if count == 1 { "node" } else { "nodes" }
 }
 
 /// The kinds of resources that the available nodes lack.

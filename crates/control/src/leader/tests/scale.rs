@@ -176,3 +176,31 @@ fn visits(nodes: u128) -> [usize; 3] {
 fn the_cost_of_a_report_does_not_grow_with_the_number_of_nodes() {
     assert_eq!(visits(25), visits(100));
 }
+
+#[test]
+fn tasks_that_no_node_matches_are_tried_again_only_when_one_may() {
+    let mut lab = lab(2);
+    let mut nowhere = spec("nowhere", 50);
+    nowhere.task.placement.constraints = vec!["node.labels.disk==ssd".parse().unwrap()];
+    let nowhere = lab.command(|draft| command::create_service(draft, nowhere).unwrap());
+    lab.decide();
+    let tasks = |lab: &Lab| Vec::from_iter(lab.state.tasks_of(nowhere).cloned());
+    let waiting = tasks(&lab);
+    let reason =
+        "no suitable node (scheduling constraints not satisfied on 2 nodes: node.labels.disk==ssd)";
+    assert!(waiting.iter().all(|task| task.status.error == reason));
+    let first = lab.state.all::<Node>().next().unwrap().id;
+    let change_node = |lab: &mut Lab, change: fn(&mut Node)| {
+        lab.command(|draft| draft.change(first, change));
+        lab.decide();
+    };
+    change_node(&mut lab, |node| {
+        node.spec.availability = model::spec::Availability::Pause;
+    });
+    assert_eq!(tasks(&lab), waiting, "a pause changes none of them");
+    change_node(&mut lab, |node| {
+        node.spec.availability = model::spec::Availability::Active;
+        node.spec.labels.insert("disk".into(), "ssd".into());
+    });
+    assert_eq!(placed(&lab), 50);
+}
