@@ -2,7 +2,6 @@
 //!
 //! Those of one host share one member, since a hundred members with all records would take both CPUs.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 use topology::Place;
-use topology::record::OwnRecords;
+use topology::record::{OwnRecords, RecordMap};
 
 use super::workers::{Received, Workers};
 use super::{NODES, TIMEOUT, progress};
@@ -133,7 +132,7 @@ async fn acknowledge(cluster: Cluster) -> Result<()> {
 
 /// Publishes the tasks of all nodes of a host, as one node with all their assignments would.
 async fn publish(member: Member, mut received: watch::Receiver<Received>) -> Result<()> {
-    let (mut published, mut own) = (BTreeMap::new(), OwnRecords::default());
+    let (mut published, mut own) = (RecordMap::new(), OwnRecords::default());
     loop {
         sleep(PAUSE).await;
         received.changed().await?;
@@ -143,9 +142,9 @@ async fn publish(member: Member, mut received: watch::Receiver<Received>) -> Res
         );
         let records;
         (own, records) = spawn_blocking(move || encode(&own, &all, &place)).await??;
-        let is_new = |(key, body): &(&String, &Arc<[u8]>)| published.get(*key) != Some(*body);
+        let is_new = |(key, body): &(&Arc<str>, &Arc<[u8]>)| published.get(*key) != Some(*body);
         let new = records.iter().filter(is_new);
-        let new = new.map(|(key, body)| (key.clone(), Some(body.clone())));
+        let new = new.map(|(key, body)| (key.to_string(), Some(body.clone())));
         member.cluster.write(new.collect()).await?;
         let tasks = records.keys().filter(|key| key.starts_with("endpoint/"));
         member.tasks.send_replace(tasks.count() as u64);
@@ -153,14 +152,12 @@ async fn publish(member: Member, mut received: watch::Receiver<Received>) -> Res
     }
 }
 
-type Records = BTreeMap<String, Arc<[u8]>>;
-
 /// Tasks keep the gateway addresses that they have in the `last` records.
 fn encode(
     last: &OwnRecords,
     assignments: &[Assignment],
     place: &Place,
-) -> Result<(OwnRecords, Records)> {
+) -> Result<(OwnRecords, RecordMap)> {
     let mut all = Assignment::default();
     for difference in assignments
         .iter()

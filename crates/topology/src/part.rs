@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
 use model::edge::Edge;
@@ -22,7 +23,8 @@ pub struct NodePart {
     pub ingress_addresses: Vec<IpAddr>,
     pub networks: Vec<PartNetwork>,
     pub endpoints: Vec<PartEndpoint>,
-    pub services: Vec<PartService>,
+    /// Shared, since a manager has all services that lack a serving task.
+    pub services: Vec<Arc<PartService>>,
     pub steering: NodeSteering,
     /// The policies of tasks by their namespaces' names, as far as they are known; `None` for an open task. They are in no record.
     pub policies: BTreeMap<String, Option<TaskPolicy>>,
@@ -85,8 +87,7 @@ impl NodePart {
     /// The tasks that do not work without an object.
     #[must_use]
     pub fn dependents(&self, object: &ObjectName) -> Vec<Id> {
-        let is_it =
-            |it: &&PartService| matches!(object, ObjectName::Service(name) if *name == it.name);
+        let is_it = |it: &&Arc<PartService>| matches!(object, ObjectName::Service(name) if *name == it.name);
         let backends = BTreeSet::from_iter(
             self.services
                 .iter()

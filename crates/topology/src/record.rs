@@ -7,6 +7,7 @@
 //! know: those nodes do not answer such ports, instead of answering every client. Ports that exceed a record travel as [`spans`].
 
 mod assigned;
+mod idle;
 mod own;
 mod spans;
 mod starting;

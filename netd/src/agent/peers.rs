@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use gossip::{Body, Mark, limits};
 use ipnetwork::IpNetwork;
+use model::persistent::{self, Persistent as _};
 use model::{BackendState, Failure, HostNetworks, NodeName};
 use swim::{Acknowledgement, Change, Cluster, Confirmers, Ended, Snapshot, WriteError};
 use tokio::sync::{oneshot, watch};
@@ -23,11 +24,11 @@ use tokio::task::JoinSet;
 use tokio::time::{self, Instant};
 use topology::cluster::{self, Owners, RecordName, Store};
 use topology::loads::{Loads, Others};
-use topology::record::{self, OwnRecords};
+use topology::record::{self, OwnRecords, RecordMap};
 use topology::{NodePart, Place, Topology};
 use tracing::{debug, warn};
 
-use self::feed::{Feed, published};
+use self::feed::Feed;
 use self::memory::Memory;
 use self::pending_drain::PendingDrains;
 use self::start::GossipThread;
@@ -83,11 +84,11 @@ pub(super) struct Peers {
 struct Joined {
     owners: Owners,
     cluster: cluster::Cluster,
-    records: Records,
+    records: RecordMap,
     /// Objects of this node that have no record.
     refusals: Vec<Failure<RecordName>>,
     /// The records that do not conflict with those of other nodes.
-    publishable: Records,
+    publishable: RecordMap,
     mark: Mark,
 }
 
@@ -99,7 +100,7 @@ struct PublishError {
     departs: bool,
 }
 
-/// This node's records.
+/// The records of one node.
 type Records = BTreeMap<String, Body>;
 
 /// Result of merging all known records.
@@ -275,7 +276,6 @@ impl Peers {
     /// This is common: other nodes publish backend loads continuously.
     fn acknowledge_unchanged(&mut self) -> bool {
         let snapshot = self.receive();
-        let node = &self.place.node;
         let Some(joined) = &mut self.joined else {
             return false;
         };
@@ -285,7 +285,7 @@ impl Peers {
         joined.mark = snapshot.mark;
         if self.is_in_force {
             self.cluster.applied(snapshot.mark);
-            return published(&snapshot, node) == joined.publishable;
+            return self.feed.own_published() == joined.publishable;
         }
         true
     }
@@ -332,9 +332,7 @@ impl Peers {
         refusals.extend(take_oversized(&mut records, &self.place.node));
         let mut errors = self.mistakes.clone();
         errors.extend(missing);
-        if self.joined.as_ref().is_none_or(|it| it.records != records) {
-            self.feed.set_own(&records);
-        }
+        self.feed.set_own(&records);
         self.memory
             .keep(&snapshot, &self.feed.owners, &self.feed.tombstones, false);
         let cluster = self.store.update(&self.feed.owners).clone();
@@ -375,7 +373,7 @@ impl Peers {
     }
 
     /// Returns this node's records and the errors in its file.
-    fn records(&self) -> (Records, Vec<Failure<FileLine>>) {
+    fn records(&self) -> (RecordMap, Vec<Failure<FileLine>>) {
         let leaves = |service: &str, endpoint: &str| {
             self.departs
                 || self.drains.names().contains(endpoint)
@@ -399,7 +397,7 @@ impl Peers {
             return;
         }
         let snapshot = self.receive();
-        let known = published(&snapshot, &self.place.node);
+        let known = self.feed.own_published();
         if joined.records != known {
             // Records received meanwhile may conflict with the new local ones.
             joined.publishable = publishable(&joined.records, self.store.update(&self.feed.owners));
@@ -483,16 +481,20 @@ impl Peers {
 }
 
 /// The records of this node that do not conflict with those of others.
-fn publishable(records: &Records, cluster: &cluster::Cluster) -> Records {
+fn publishable(records: &RecordMap, cluster: &cluster::Cluster) -> RecordMap {
     let mut records = records.clone();
-    records.retain(|key, _| !cluster.untold.contains(&*record::object(key)));
+    if !cluster.untold.is_empty() {
+        records.retain(|key, _| !cluster.untold.contains(&*record::object(key)));
+    }
     records
 }
 
 /// Removes the objects that exceed a limit of gossip: one write with them would publish nothing.
-fn take_oversized(records: &mut Records, node: &NodeName) -> Vec<Failure<RecordName>> {
-    let oversized = records.extract_if(.., |_, body| body.len() > limits::BODY);
-    let refusal = |(key, body): (String, Body)| Failure {
+fn take_oversized(records: &mut RecordMap, node: &NodeName) -> Vec<Failure<RecordName>> {
+    let oversized = records.iter().filter(|(_, body)| body.len() > limits::BODY);
+    let keys = Vec::from_iter(oversized.map(|(key, _)| key.clone()));
+    let oversized = keys.iter().filter_map(|key| records.remove_with_key(key));
+    let refusal = |(key, body): (Arc<str>, Body)| Failure {
         object: RecordName {
             owner: node.clone(),
             key: record::object(&key).into_owned(),
@@ -522,14 +524,12 @@ async fn ask(
     Ok(())
 }
 
-fn changes(known: &Records, records: &Records) -> Vec<Change> {
-    let gone = known.keys().filter(|key| !records.contains_key(*key));
-    let gone = gone.map(|key| (key.clone(), None));
-    let new = records
-        .iter()
-        .filter(|(key, body)| known.get(*key) != Some(body));
-    let new = new.map(|(key, body)| (key.clone(), Some(Arc::clone(body))));
-    gone.chain(new).collect()
+fn changes(known: &RecordMap, records: &RecordMap) -> Vec<Change> {
+    let changed = persistent::changes(known, records);
+    let (gone, new): (Vec<Change>, _) = changed
+        .map(|(key, _, body)| (key.to_string(), body.cloned()))
+        .partition(|(_, body)| body.is_none());
+    [gone, new].concat()
 }
 
 #[cfg(test)]

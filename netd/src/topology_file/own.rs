@@ -10,7 +10,7 @@ use gossip::Body;
 use ipnetwork::IpNetwork;
 use model::{Failure, Line};
 use topology::cluster::RecordName;
-use topology::record::OwnRecords;
+use topology::record::{OwnRecords, RecordMap};
 use topology::{NodePart, Place, ProblemKind, Topology};
 
 use super::FileLine;
@@ -112,7 +112,7 @@ impl Own {
     pub(crate) fn present(
         &self,
         drains: impl Fn(&str, &str) -> bool,
-    ) -> (BTreeMap<String, Body>, Vec<Failure<FileLine>>) {
+    ) -> (RecordMap, Vec<Failure<FileLine>>) {
         let (mut present, mut missing) = (BTreeSet::new(), Vec::new());
         for endpoint in self.records.endpoints() {
             match namespace_fault(&endpoint.namespace) {

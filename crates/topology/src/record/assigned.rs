@@ -1,6 +1,7 @@
 //! Encodes an assignment in the form that records have had since the first release: that of a file.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ipnetwork::IpNetwork;
 use model::spec::PublishSpec;
@@ -29,7 +30,7 @@ impl OwnRecords {
         blocks: &[IpNetwork],
         place: &Place,
     ) -> Checked<(Self, Vec<Failure<RecordName>>)> {
-        let (mut file, refusals) = objects(part, place);
+        let (mut file, idle, refusals) = objects(part, place);
         file.nodes.push(
             raw::Node {
                 gateway: texts(blocks),
@@ -61,6 +62,7 @@ impl OwnRecords {
         Ok((
             Self {
                 file,
+                idle: self.idle.updated(&idle),
                 steering: part.steering.clone(),
             },
             refusals,
@@ -120,9 +122,21 @@ fn spare_gateway_addresses(
         .collect()
 }
 
-fn objects(part: &NodePart, place: &Place) -> (raw::Topology, Vec<Failure<RecordName>>) {
-    let (mut file, mut refusals) = (raw::Topology::default(), Vec::new());
-    let needed = |name| part.network(name).map_or(0, |it| it.subnets.len());
+/// The file, the services without a backend, which it leaves out, and the objects that lack an address.
+fn objects<'a>(
+    part: &'a NodePart,
+    place: &Place,
+) -> (
+    raw::Topology,
+    Vec<&'a Arc<PartService>>,
+    Vec<Failure<RecordName>>,
+) {
+    let (mut file, mut idle, mut refusals) = (raw::Topology::default(), Vec::new(), Vec::new());
+    let networks = part.networks.iter();
+    let subnets =
+        BTreeMap::from_iter(networks.map(|network| (&network.name, network.subnets.len())));
+    let needed =
+        |name: Option<&NetworkName>| *name.and_then(|name| subnets.get(name)).unwrap_or(&0);
     let mut refuse = |record, noun, key| {
         refusals.push(Failure {
             object: RecordName {
@@ -144,11 +158,13 @@ fn objects(part: &NodePart, place: &Place) -> (raw::Topology, Vec<Failure<Record
     for it in &part.services {
         if it.mode == EndpointMode::Vip && it.vips.len() < needed(it.network.as_ref()) {
             refuse([SERVICE, &it.name].concat(), "service", "vips");
+        } else if it.backends.is_empty() {
+            idle.push(it);
         } else {
             file.services.push(service(it).into());
         }
     }
-    (file, refusals)
+    (file, idle, refusals)
 }
 
 fn network(network: &PartNetwork) -> raw::Network {
@@ -176,7 +192,7 @@ fn endpoint(endpoint: &PartEndpoint) -> raw::Endpoint {
     }
 }
 
-fn service(service: &PartService) -> raw::Service {
+pub(super) fn service(service: &PartService) -> raw::Service {
     let backends = service.backends.iter().map(|(name, state)| raw::Backend {
         endpoint: name.as_str().into(),
         weight: Field::Absent,
@@ -271,6 +287,59 @@ mod tests {
             on_network.or(&in_mesh)
         );
         assert_eq!(records.clients(|_| false), Confirmers::with([]));
+    }
+
+    #[test]
+    fn services_without_backends_have_the_same_records_as_at_first() {
+        let place = Place {
+            node: "n1".parse().unwrap(),
+            address: [192, 0, 2, 1].into(),
+        };
+        let service = |name: &str, vip: u8, backends: &[&str]| {
+            let backends = backends.iter();
+            let backends = backends.map(|name| ((*name).to_owned(), model::BackendState::Ready));
+            Arc::new(PartService {
+                name: name.to_owned(),
+                network: "app".parse().ok(),
+                generation: 1,
+                aliases: Vec::new(),
+                mode: EndpointMode::Vip,
+                vips: vec![[10, 0, 9, vip].into()],
+                balancing: model::Balancing {
+                    algorithm: model::Algorithm::Rr,
+                    affinity: model::Affinity::default(),
+                },
+                published: Vec::new(),
+                backends: backends.collect(),
+                targets: BTreeMap::new(),
+            })
+        };
+        let blocks = ["172.30.1.0/24".parse().unwrap()];
+        let next = |last: &OwnRecords, services| {
+            let part = NodePart {
+                services,
+                ..part(1..2)
+            };
+            last.assigned(&part, &blocks, &place).unwrap().0
+        };
+        let encode = |own: &OwnRecords| own.encode(&["web-1"].into(), |_, _| false);
+        let steps = [
+            vec![service("a", 1, &[]), service("b", 2, &[])],
+            vec![service("a", 3, &[]), service("c", 2, &[])],
+            vec![service("a", 3, &["web-1"]), service("c", 2, &[])],
+            vec![service("a", 4, &[])],
+        ];
+        let mut all = vec![OwnRecords::default()];
+        for services in steps {
+            let own = next(all.last().unwrap(), services.clone());
+            assert_eq!(encode(&own), encode(&next(&all[0], services.clone())));
+            assert_eq!(own.alone().unwrap().services.len(), services.len());
+            all.push(own);
+        }
+        // A backend that leaves drains under the present description of its service.
+        let draining = all[4].with_backends(&all[3], &all[3].backends()).unwrap();
+        let expected = next(&all[0], vec![service("a", 4, &["web-1"])]);
+        assert_eq!(encode(&draining), encode(&expected));
     }
 
     /// Tasks with these numbers on a network.

@@ -9,7 +9,8 @@ use gossip::{Body, Confirmers};
 use ipnetwork::IpNetwork;
 use model::{BackendState, Failure, Line};
 
-use super::{NETWORK, NO_MESH};
+use super::idle::IdleServices;
+use super::{NETWORK, NO_MESH, RecordMap};
 use crate::raw::{self, Field, Located};
 use crate::{NAMESPACES, NodeSteering, Place, ProblemKind, Topology, complete, validate};
 
@@ -17,6 +18,7 @@ use crate::{NAMESPACES, NodeSteering, Place, ProblemKind, Topology, complete, va
 #[derive(Clone, Debug, Default)]
 pub struct OwnRecords {
     pub(super) file: raw::Topology,
+    pub(super) idle: IdleServices,
     pub(super) steering: NodeSteering,
 }
 
@@ -55,7 +57,11 @@ impl OwnRecords {
                 .map(|(name, settings)| (name.to_string(), settings))
                 .collect(),
         };
-        Ok(Self { file, steering })
+        Ok(Self {
+            file,
+            steering,
+            ..Self::default()
+        })
     }
 
     /// `None` if the record of the node itself is missing.
@@ -65,7 +71,11 @@ impl OwnRecords {
             super::join(records),
             NodeSteering::decode(records.iter().map(|(key, body)| (key.as_str(), body))),
         );
-        (!file.nodes.is_empty()).then_some(Self { file, steering })
+        (!file.nodes.is_empty()).then(|| Self {
+            file,
+            steering,
+            ..Self::default()
+        })
     }
 
     /// The topology of a cluster with no other node.
@@ -73,7 +83,9 @@ impl OwnRecords {
     /// # Errors
     /// When the records contradict each other.
     pub fn alone(&self) -> Result<Topology, Vec<Failure<Line, ProblemKind>>> {
-        validate(&self.file)
+        let mut file = self.file.clone();
+        file.services.extend(self.idle.described());
+        validate(&file)
     }
 
     /// The node's gateway blocks.
@@ -148,6 +160,7 @@ impl OwnRecords {
             });
             for backend in &kept.value.backends {
                 has_new_objects |= add_task(file, former, text(&backend.value.endpoint));
+                file.services.extend(next.idle.remove(name));
             }
             match file
                 .services
@@ -174,7 +187,7 @@ impl OwnRecords {
         &self,
         present: &BTreeSet<&str>,
         drains: impl Fn(&str, &str) -> bool,
-    ) -> BTreeMap<String, Body> {
+    ) -> RecordMap {
         let mut file = self.file.clone();
         file.endpoints
             .retain(|it| present.contains(text(&it.value.name)));
@@ -193,7 +206,8 @@ impl OwnRecords {
                 }
             }
         }
-        let mut records = super::cut(file);
+        let mut records = self.idle.records.clone();
+        records.extend(super::cut(file));
         records.extend(self.steering.encode());
         records
     }

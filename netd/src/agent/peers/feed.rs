@@ -62,11 +62,16 @@ impl Feed {
     }
 
     /// Sets the records that this node is to publish.
-    pub(super) fn set_own(&mut self, records: &Records) {
-        self.owners[&self.node].records = records
-            .iter()
-            .map(|(key, body)| (key.as_str(), body.clone()))
-            .collect();
+    pub(super) fn set_own(&mut self, records: &RecordMap) {
+        if self.owners[&self.node].records != *records {
+            self.owners[&self.node].records.clone_from(records);
+        }
+    }
+
+    /// This node's records as the others have them.
+    pub(super) fn own_published(&self) -> RecordMap {
+        let published = self.owners[&self.node].published.clone();
+        published.unwrap_or_default()
     }
 
     /// Takes the changes up to a snapshot.
@@ -210,7 +215,7 @@ pub(super) fn loads<'a>(
     nodes.filter_map(owner).collect()
 }
 
-/// This node's records as the others have them.
+/// A node's records in gossip.
 pub(super) fn published(snapshot: &Snapshot, node: &NodeName) -> Records {
     let Some(table) = snapshot.tables.get(node) else {
         return Records::new();

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use topology::cluster::{Mesh, Store};
 use topology::loads::Loads;
-use topology::record;
+use topology::record::{self, RecordMap};
 use topology::{NodePart, Place};
 use tracing::info;
 
@@ -54,13 +54,14 @@ impl Peers {
         };
         let mut memory = Memory::load(&config.state_dir, &config.node);
         memory.has_managers = config.source.is_managed();
-        let mut saved = memory.records(&config.node);
+        let saved = memory.records(&config.node);
         let place = Place {
             node: config.node.clone(),
             address,
         };
         let drains = Drains::load(&config.state_dir);
         let mut own = Own::remembered(&config.topology, &saved, &place);
+        let mut saved = RecordMap::from_iter(saved);
         if !saved.is_empty()
             && let Some((part, host)) = assigned
         {
@@ -79,7 +80,7 @@ impl Peers {
             }
         }
         if config.mesh == Mesh::NotServed {
-            saved.insert(record::NO_MESH.to_owned(), Arc::default());
+            saved.insert(record::NO_MESH.into(), Arc::default());
         }
         let listen = SocketAddr::new(address, gossip.port.get());
         let keys = keys(&gossip.key_file, &gossip.seeds)?;
@@ -88,7 +89,7 @@ impl Peers {
             data_path_port: gossip.data_path_port.get(),
             records: saved
                 .iter()
-                .map(|(key, body)| (key.clone(), Some(body.clone())))
+                .map(|(key, body)| (key.to_string(), Some(body.clone())))
                 .collect(),
             seeds: gossip.seeds.clone(),
             former_members: former_members(&gossip.seeds, &memory),

@@ -4,6 +4,7 @@ use std::fs;
 
 use tempfile::TempDir;
 
+use super::feed::published;
 use super::*;
 use crate::config::{Command, Config, command_line};
 

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::replace;
+use std::sync::Arc;
 
 use control::{Assignment, Network, Node, Object, Service, Task, TaskState};
 use model::steering::ServiceSteering;
@@ -84,7 +85,7 @@ impl Builder {
             is_changed |= splice(
                 (&mut part.services, &mut self.service_owners),
                 id,
-                new.unwrap_or_default(),
+                new.into_iter().flatten().map(Arc::new).collect(),
             );
             let settings = service.map(|service| steering(assignment, service));
             has_other_steering |= set(

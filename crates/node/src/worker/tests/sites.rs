@@ -305,7 +305,7 @@ impl Sites {
             let (own, refusals) = completed.unwrap();
             assert_eq!(refusals, []);
             let records = own.encode(&own.endpoints().map(|it| it.name).collect(), |_, _| false);
-            let fits = |(key, body): (&String, &Arc<[u8]>)| {
+            let fits = |(key, body): (&Arc<str>, &Arc<[u8]>)| {
                 key.len() <= limits::KEY && body.len() <= limits::BODY
             };
             assert!(records.iter().all(fits));
@@ -319,7 +319,7 @@ impl Sites {
             told: None,
             records: records
                 .iter()
-                .map(|(key, body)| (key.as_str(), body))
+                .map(|(key, body)| (&**key, body))
                 .collect(),
         });
         join(&owners.collect::<Vec<_>>(), 4789.try_into().unwrap())
