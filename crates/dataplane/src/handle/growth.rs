@@ -58,6 +58,9 @@ impl Dataplane {
                 + desired.node_addresses.len()
                 + gateways,
             nodes: desired.vteps.len(),
+            members: desired.attachments.len()
+                + desired.gateways.len()
+                + desired.networks.len() * (desired.vteps.len() + 1),
             masquerades: desired.masquerade.is_some(),
             flows: self.flow_capacity,
             vips: desired.services.len(),

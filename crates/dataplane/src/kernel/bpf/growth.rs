@@ -67,6 +67,8 @@ pub(crate) struct Census {
     pub(crate) identities: usize,
     pub(crate) backends: usize,
     pub(crate) nodes: usize,
+    /// Entries in the lists for multicast.
+    pub(crate) members: usize,
     pub(crate) masquerades: bool,
     /// The capacities that the array of backend tables and the flow map are to have.
     pub(crate) picks: u32,
@@ -84,6 +86,7 @@ impl Maps {
             identities,
             backends,
             nodes,
+            members,
             picks,
             masquerades,
             flows,
@@ -97,7 +100,7 @@ impl Maps {
             (2 * (vips + ports), self.cursors.capacity()),
             (backends, self.backends.capacity()),
             (backends, self.loads.capacity()),
-            (addresses, self.members.capacity()),
+            (members.min(addresses), self.members.capacity()),
             (
                 usize::from(masquerades) * MOST_MASQUERADED as usize,
                 self.masqueraded.capacity(),
@@ -127,7 +130,7 @@ impl Maps {
             }));
         if !larger.is_empty() || short_of(2).next().is_some() {
             // Each growth takes a full pass, so it includes the maps that would be next.
-            larger.extend(short_of(4));
+            larger.extend(short_of(3));
         }
         larger
     }
