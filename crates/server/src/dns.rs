@@ -31,7 +31,10 @@ pub(crate) async fn show(agent: &Handle, question: &DnsQuestion) -> Result<DnsAn
         kind => kind,
     };
     let names = match Snapshot::of(agent) {
-        Ok(snapshot) if from.is_empty() => snapshot.with(vec![Wanted::All]).await?.names(agent),
+        Ok(snapshot) if from.is_empty() => snapshot
+            .with(candidates(&question.name))
+            .await?
+            .names(agent),
         Ok(snapshot) => snapshot.around(&from, Vec::new()).await?.names(agent),
         // The name server says so itself.
         Err(_) => agent.names.clone(),
@@ -52,6 +55,21 @@ pub(crate) async fn show(agent: &Handle, question: &DnsQuestion) -> Result<DnsAn
         r#type: kind.to_owned(),
         from,
     })
+}
+
+/// The objects that can answer for a name. Their own name may begin at any label, as in `tasks.web` or `_http._tcp.web`.
+fn candidates(name: &str) -> Vec<Wanted> {
+    let labels = name.trim_end_matches('.').split('.');
+    let is_reverse = labels
+        .clone()
+        .next_back()
+        .is_some_and(|last| last.eq_ignore_ascii_case("arpa"));
+    if is_reverse {
+        return vec![Wanted::All];
+    }
+    labels
+        .map(|label| Wanted::Named(label.to_owned()))
+        .collect()
 }
 
 const fn status(told: &TextAnswer) -> DnsStatus {

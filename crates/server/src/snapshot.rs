@@ -53,7 +53,7 @@ impl Snapshot {
     }
 
     /// The agent now, with the objects of the `typed` name. If these lack what `is_found` looks for, it has all objects:
-    /// the text may be an ID, or differ in case.
+    /// the text may be an ID.
     pub(super) async fn for_name(
         agent: &Handle,
         typed: &str,

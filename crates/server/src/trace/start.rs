@@ -64,9 +64,7 @@ pub(crate) async fn snapshot(
     let named = Snapshot::of(agent)?.with(wanted.to_vec()).await?;
     let endpoint = match source(&named.topology, question) {
         Ok(Source::Task(name, _)) => name.to_string(),
-        Ok(Source::Node(..) | Source::Outside(_)) => return Ok(named),
-        // The name may differ in case.
-        Err(_) => return named.with(vec![Wanted::All]).await,
+        Ok(Source::Node(..) | Source::Outside(_)) | Err(_) => return Ok(named),
     };
     named.around(&endpoint, wanted.to_vec()).await
 }

@@ -17,6 +17,7 @@ use super::owners::Owners;
 use crate::NAMESPACES;
 use crate::raw::{Field, Located};
 use crate::record::{self, ENDPOINT, Record, SERVICE};
+use crate::topology::naming::first_label;
 
 /// An object's owner and key.
 pub(super) type ObjectId = Arc<(NodeName, Arc<str>)>;
@@ -33,9 +34,15 @@ pub(super) enum Claim<'a> {
     /// The users of a network or a node depend on it, but not on each other.
     UsesNetwork(&'a str),
     UsesNode(&'a str),
+    /// The first label of a name or an alias, in lower case. It only serves commands that look for a name.
+    Label(String),
 }
 
 impl Claim<'_> {
+    pub(super) fn label_of(name: &str) -> Self {
+        Self::Label(first_label(name).to_ascii_lowercase())
+    }
+
     /// The index keeps hashes only. A collision joins more records than necessary, with the same result.
     pub(super) fn digest(&self) -> u64 {
         let mut hasher = Xxh64::new(0);
@@ -55,6 +62,8 @@ pub(super) struct Relations {
     pub(super) has_ports: bool,
     /// The endpoints that it lists, if it is a service.
     pub(super) backends: Vec<String>,
+    /// The digests of its [`Claim::Label`]s.
+    labels: Vec<u64>,
 }
 
 impl Relations {
@@ -86,6 +95,7 @@ impl Relations {
                 self.extend(addresses(&endpoint.ingress).map(Claim::Ingress));
                 self.extend(addresses(&endpoint.gateway).map(|it| Claim::Gateway(owner, it)));
                 self.attach(&endpoint.network, &endpoint.addresses);
+                self.add_names(&endpoint.name, &endpoint.aliases);
             }
             Record::Service(Located { value: service, .. }) => {
                 let backends = service
@@ -94,6 +104,7 @@ impl Relations {
                     .filter_map(|it| text(&it.value.endpoint));
                 self.extend(backends.map(Claim::Endpoint));
                 self.attach(&service.network, &service.vips);
+                self.add_names(&service.name, &service.aliases);
                 for Located { value: port, .. } in &service.publish {
                     self.extend(port.port.port.given().map(|it| Claim::Port(it.value)));
                     let nodes = port.nodes.given().into_iter().flat_map(|it| &it.value);
@@ -108,6 +119,12 @@ impl Relations {
             }
             Record::Ingress(_) | Record::Gateway(_) | Record::Network(_) => {}
         }
+    }
+
+    fn add_names(&mut self, name: &Field<String>, aliases: &[Located<String>]) {
+        let names = aliases.iter().chain(name.given());
+        let labels = names.map(|name| Claim::label_of(&name.value).digest());
+        self.labels.extend(labels);
     }
 
     fn attach(&mut self, network: &Field<String>, stated: &[Located<String>]) {
@@ -125,7 +142,7 @@ impl Relations {
             .map(|it| Claim::UsesNode(it))
             .chain(network);
         uses.map(|it| it.digest())
-            .chain(self.claims.iter().copied())
+            .chain(self.claims.iter().chain(&self.labels).copied())
     }
 }
 

@@ -1,6 +1,6 @@
 //! Objects that are joined together.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::str::FromStr;
 
 use model::persistent::Persistent as _;
@@ -57,10 +57,11 @@ impl Slice {
     ) -> BTreeMap<&ObjectId, &Relations> {
         let all = self.objects.iter();
         let mut reached = BTreeMap::from_iter(all.filter(|(id, object)| is_needed(id, object)));
-        let mut claims = Vec::from_iter(reached.values().flat_map(|object| &object.claims));
+        // Breadth first, since the claims of services usually reach all their tasks.
+        let mut claims = VecDeque::from_iter(reached.values().flat_map(|object| &object.claims));
         let mut followed = BTreeSet::new();
         while reached.len() < self.objects.len()
-            && let Some(claim) = claims.pop()
+            && let Some(claim) = claims.pop_front()
         {
             if !followed.insert(claim) {
                 continue;

@@ -317,10 +317,7 @@ impl Sites {
             dead_since: None,
             is_lost: false,
             told: None,
-            records: records
-                .iter()
-                .map(|(key, body)| (&**key, body))
-                .collect(),
+            records: records.iter().map(|(key, body)| (&**key, body)).collect(),
         });
         join(&owners.collect::<Vec<_>>(), 4789.try_into().unwrap())
     }

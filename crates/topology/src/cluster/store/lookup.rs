@@ -9,9 +9,9 @@ use model::persistent::Persistent as _;
 
 use super::{Changed, Store};
 use crate::Topology;
+use crate::cluster::base::is_base;
 use crate::cluster::claims::Claim;
-use crate::record::{self, ENDPOINT, SERVICE};
-use crate::topology::naming::first_label;
+use crate::record::{ENDPOINT, SERVICE};
 
 /// The objects that a command is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub enum Wanted {
     All,
     /// The endpoints and services of a network.
     Network(String),
-    /// The service or container with this name, or with an endpoint of this name, on all its networks.
+    /// The services and tasks with a name or an alias that has the same first label, in any case.
     Named(String),
     /// The endpoints and services that have this address in some network.
     Address(IpAddr),
@@ -77,10 +77,10 @@ impl Store {
 
     fn find(&self, wanted: &Wanted, objects: &mut Changed) {
         match wanted {
-            Wanted::All => self.find_keys("", objects),
+            Wanted::All => self.find_all(objects),
             Wanted::Network(name) if self.holds(name) => {}
             Wanted::Network(name) => self.add_claimants(&Claim::UsesNetwork(name), objects),
-            Wanted::Named(name) => self.find_keys(first_label(name), objects),
+            Wanted::Named(name) => self.add_claimants(&Claim::label_of(name), objects),
             Wanted::Address(address) => {
                 for network in self.cluster.topology.networks.keys() {
                     self.add_claimants(&Claim::Address(network.as_str(), *address), objects);
@@ -89,17 +89,10 @@ impl Store {
         }
     }
 
-    /// Adds the endpoints and services whose names begin with the label `first`; all if it is empty.
-    fn find_keys(&self, first: &str, objects: &mut Changed) {
-        for kind in [ENDPOINT, SERVICE] {
-            let prefix = [kind, first].concat();
-            let is_meant = |key: &str| first.is_empty() || first_label(&key[kind.len()..]) == first;
-            for (name, owner) in &self.owners {
-                let keys = record::keys_with_prefix(&owner.records, &prefix);
-                for key in keys.filter(|key| is_meant(key)) {
-                    let id = Arc::new((name.clone(), key.clone()));
-                    objects.entry(id).or_default();
-                }
+    fn find_all(&self, objects: &mut Changed) {
+        for (name, owner) in &self.owners {
+            for key in owner.objects().into_iter().filter(|key| !is_base(key)) {
+                objects.entry(Arc::new((name.clone(), key))).or_default();
             }
         }
     }

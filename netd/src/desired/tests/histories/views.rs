@@ -186,7 +186,7 @@ fn a_node_joins_and_keeps_only_what_it_needs() {
         sizes(&topology)
     };
     let address = "10.1.13.3".parse().unwrap();
-    assert_eq!(looked_up(Wanted::Named("db.1.t3".into())), [2, 2, 2, 4]);
+    assert_eq!(looked_up(Wanted::Named("DB.1.t3".into())), [2, 2, 2, 4]);
     assert_eq!(looked_up(Wanted::Named("d".into())), [0, 2, 1, 2]);
     assert_eq!(looked_up(Wanted::Address(address)), [2, 2, 2, 4]);
     assert_eq!(looked_up(Wanted::Network("app".into())), [4, 0, 2, 6]);
