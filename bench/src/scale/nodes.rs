@@ -76,6 +76,11 @@ impl Cluster {
             ready_nodes(&self.lab) > count
         })?;
         let filled = self.start(new * TASKS_PER_NODE / REPLICAS, REPLICAS)?;
+        wait::until(TIMEOUT, "the manager knows that all tasks run", || {
+            // The list takes a share of the manager's CPU time.
+            std::thread::sleep(Duration::from_secs(1));
+            self.running() >= (count * TASKS_PER_NODE) as u64
+        })?;
         let pid = self.lab.daemon("n1")?.pid;
         std::thread::sleep(SETTLE);
         let idle = cpu::share(pid, effort.window * u32::try_from(effort.rounds)?)?;
@@ -97,6 +102,15 @@ impl Cluster {
             row("memory", managers::resident(pid)?, "MB"),
         ];
         Ok((rows, start * 1e3))
+    }
+
+    /// The number of tasks whose status on the manager is running.
+    fn running(&self) -> u64 {
+        let services = self.lab.ask("n1", "services").unwrap_or_default();
+        let services = services.as_array().into_iter().flatten();
+        services
+            .filter_map(|service| service["Running"].as_u64())
+            .sum()
     }
 
     /// Creates services; returns the seconds until workers have all their tasks.
