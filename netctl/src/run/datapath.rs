@@ -118,7 +118,8 @@ async fn refuse_unknown_service(client: &Client, filter: &flow::Filter) -> Resul
         return Ok(());
     };
     let is_it = |name: &str| name.eq_ignore_ascii_case(wanted);
-    let is_known = client.vips().await?.iter().any(|vip| is_it(&vip.name))
+    let is_known = client.vip(wanted).await.is_ok_and(|vip| is_it(&vip.name))
+        || client.vips().await?.iter().any(|vip| is_it(&vip.name))
         || client
             .ports()
             .await?
