@@ -117,7 +117,7 @@ impl Scheduler {
         hosts.check(draft);
         for ((is_free, service, generation, _), mut group) in groups {
             let stored = draft.get::<Task>(group[0].id);
-            let stored = stored.filter(|task| is_free && Unmatched::can_hold(task));
+            let stored = stored.filter(|task| is_free && Unmatched::can_hold(draft, task));
             if let Some(reason) = stored.and_then(|task| fit::unmatched(task, hosts.all_mut())) {
                 for task in &group {
                     refuse(draft, task, &format!("no suitable node ({reason})"));

@@ -219,10 +219,10 @@ fn what_holds_for_most_nodes_is_told_first() {
     enlarge(&mut world, 2);
     let mut web = service(10, "web", 1);
     web.spec.task.resources.reserve_nano_cpus = 3 * CPU;
-    web.spec.task.placement.constraints = vec![constraint("node.hostname", "n4")];
+    web.spec.task.placement.constraints = vec![constraint("node.hostname", "n3")];
     add(&mut world, &web, 1);
     schedule(&mut world);
-    let why = "no suitable node (scheduling constraints not satisfied on 2 nodes: node.hostname==n4; \
+    let why = "no suitable node (scheduling constraints not satisfied on 2 nodes: node.hostname==n3; \
                insufficient resources on 1 node: CPU)";
     assert_eq!(errors(&world, &web), [why]);
 }

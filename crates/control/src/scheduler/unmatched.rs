@@ -11,7 +11,7 @@ use model::spec::{Constraint, TaskSpec};
 use crate::constraint::meets;
 use crate::object::{Node, Table, Task};
 use crate::state::State;
-use crate::volumes::claim::mounts;
+use crate::volumes::claim::{claims, mounts};
 
 /// A service and a generation of its specification.
 type GroupKey = (Id, u64);
@@ -26,8 +26,11 @@ pub(super) struct Unmatched {
 
 impl Unmatched {
     /// Whether a task's constraints alone decide where it may run. Data or another task's network may override them.
-    pub(super) fn can_hold(task: &Task) -> bool {
-        mounts(&task.spec).next().is_none() && task.spec.network_provider().is_none()
+    pub(super) fn can_hold(state: &State, task: &Task) -> bool {
+        // The unnamed volumes of an image are claimed without a mount.
+        mounts(&task.spec).next().is_none()
+            && claims(state, task).is_empty()
+            && task.spec.network_provider().is_none()
     }
 
     pub(super) fn insert(&mut self, task: &Task) {

@@ -85,6 +85,30 @@ fn a_task_runs_where_it_was_after_a_move_by_constraints_has_failed_late() {
 }
 
 #[test]
+fn a_task_with_an_unnamed_volume_runs_where_it_was_if_no_node_meets_its_constraints() {
+    let (mut lab, mut spec) = (lab(), with_volumes("db", 1, &[]));
+    let label = |lab: &mut Lab, value: &str| {
+        lab.command(|draft| {
+            draft.change(N1, |node: &mut Node| {
+                node.spec.labels.insert("db".into(), value.into());
+            });
+        });
+        lab.pass(5 * SECOND);
+    };
+    label(&mut lab, "yes");
+    spec.task.placement.constraints = vec!["node.labels.db==yes".parse().unwrap()];
+    let db = lab.start(spec);
+    lab.command(|draft| crate::volumes::unnamed::note(draft, db, &["/data".to_owned()]));
+    lab.pass(SECOND);
+    label(&mut lab, "no");
+    let first = lab.running(db)[0].id;
+    crash(&mut lab, db);
+    lab.pass(10 * SECOND);
+    assert_eq!(lab.nodes(db), [N1]);
+    assert_ne!(lab.running(db)[0].id, first);
+}
+
+#[test]
 fn a_move_ends_when_its_target_is_drained() {
     let mut lab = lab();
     let db = lab.start(database("db", &["data"]));
