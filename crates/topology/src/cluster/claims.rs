@@ -58,7 +58,8 @@ pub(super) struct Relations {
     pub(super) network: Option<String>,
     /// The nodes that its ports name.
     pub(super) nodes: BTreeSet<String>,
-    /// Whether it is a service with ports, published ones or those of its VIPs.
+    /// Whether it is a service with ports, published ones or those of its VIPs, or a task that has nothing but its place
+    /// behind published ports.
     pub(super) has_ports: bool,
     /// The endpoints that it lists, if it is a service.
     pub(super) backends: Vec<String>,
@@ -96,6 +97,7 @@ impl Relations {
                 self.extend(addresses(&endpoint.gateway).map(|it| Claim::Gateway(owner, it)));
                 self.attach(&endpoint.network, &endpoint.addresses);
                 self.add_names(&endpoint.name, &endpoint.aliases);
+                self.has_ports = self.network.is_none() && !endpoint.ingress.is_empty();
             }
             Record::Service(Located { value: service, .. }) => {
                 let backends = service

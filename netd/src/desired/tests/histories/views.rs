@@ -224,3 +224,20 @@ fn a_node_outside_the_mesh_answers_no_port_and_holds_only_the_backends_beside_it
         );
     }
 }
+
+#[test]
+fn a_task_without_a_network_is_held_before_it_is_a_backend() {
+    let (mut owners, mut part) = (cluster(&[]), empty_part());
+    let endpoint = raw::Endpoint {
+        name: "web.1.t1".into(),
+        namespace: "i-t1".into(),
+        ingress: vec!["10.255.1.9".into()],
+        ..raw::Endpoint::default()
+    };
+    part.endpoints.push(endpoint.into());
+    owners.entry(name(1)).or_default().records = records(&part, 1);
+    let mut store = Store::of_node(port(), name(BYSTANDER), Mesh::Served);
+    let held = store.update(&owners).clone();
+    assert_eq!(held.topology.thin_endpoints.len(), 1);
+    assert_eq!(held, *store.rebuild());
+}
