@@ -16,6 +16,8 @@ stty -F /dev/ttyS1 raw -echo
 stty -F /dev/ttyS2 raw -echo
 exec </dev/null >/dev/ttyS1 2>&1
 ip link set lo up
+# No udev is here to create /dev/net/tun, whose first use would load the module.
+modprobe tun
 
 # Runs one test program: its name, its directory, and its words.
 program() {

@@ -52,6 +52,9 @@ const PROGRAMS: &[Program] = &[
             "traffic_flows",
             "handle::tests::policy",
             "handle::tests::accounting",
+            "maps_grow_under_load",
+            "optional_maps_and_programs",
+            "map_without_types",
         ],
     ),
     (

@@ -25,6 +25,7 @@ mod stale_flows;
 mod swapped;
 mod sys;
 mod table;
+mod typed;
 
 pub use attach::AttachMethod;
 pub(crate) use attach::{AttachError, PinnedLink, detach_filters};

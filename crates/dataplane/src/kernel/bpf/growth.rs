@@ -135,12 +135,21 @@ impl Maps {
         larger
     }
 
-    /// Replaces the array of backend tables if 0.10.0 has created it: no outer map takes that one.
-    pub(super) fn with_swappable_picks(self, pins: &Pins) -> Result<Self, LoadError> {
-        if swapped::info(PICKS, self.backend_tables.fd())?.map_flags & INNER_MAP != 0 {
+    /// Replaces the maps of 0.10.0 that no outer map takes: its array of backend tables, and the maps that it has grown.
+    pub(super) fn with_swappable_maps(self, pins: &Pins) -> Result<Self, LoadError> {
+        let mut refused = Vec::new();
+        for (name, ..) in GROWING {
+            let present = swapped::info(name, &open(pins, name)?)?;
+            if name == PICKS && present.map_flags & INNER_MAP == 0
+                || swapped::needs_types(name) && present.btf_id == 0
+            {
+                refused.push((name, present.max_entries));
+            }
+        }
+        if refused.is_empty() {
             return Ok(self);
         }
-        self.pin_copies(pins, &[(PICKS, self.backend_tables.capacity())])?;
+        self.pin_copies(pins, &refused)?;
         Ok(self.reopen(pins)?)
     }
 
@@ -239,4 +248,45 @@ fn fill_by<K: Plain, V: Plain>(
 
 fn staged(pins: &Pins, name: &str) -> PathBuf {
     pins.maps().join(format!("{name}_LARGER"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Dataplane;
+    use crate::handle::tests::settings;
+    use crate::kernel::testing::in_node;
+    use crate::names::Names;
+
+    #[test]
+    fn map_without_types_is_replaced_at_the_start_and_keeps_its_entries() {
+        const NAME: &str = "ENDPOINTS";
+        in_node("192.0.2.1/24", |directory| async move {
+            let settings = settings(&directory);
+            drop(Dataplane::open(settings.clone()).await.unwrap());
+            let root = Names::new(&settings.instance).pins(&settings.bpffs);
+            let pins = Pins::create(root).unwrap();
+            let pinned = || swapped::info(NAME, &open(&pins, NAME).unwrap()).unwrap();
+
+            // As 0.10.0 grows a map.
+            let definition = MapInfo {
+                max_entries: 1 << 16,
+                ..pinned()
+            };
+            let grown = sys::map_create(NAME, &definition, None).unwrap();
+            let [key, value] =
+                [definition.key_size, definition.value_size].map(|size| vec![1; size as usize]);
+            sys::update(grown.as_fd(), &key, &value, sys::Update::Any).unwrap();
+            pins::remove(&pins.maps().join(NAME)).unwrap();
+            sys::object_pin(grown.as_fd(), &pins.maps().join(NAME)).unwrap();
+            assert_eq!(pinned().btf_id, 0);
+
+            let _dataplane = Dataplane::open(settings).await.unwrap();
+            assert_ne!(pinned().btf_id, 0);
+            assert_eq!(pinned().max_entries, 1 << 16);
+            let mut kept = vec![0; value.len()];
+            sys::lookup(open(&pins, NAME).unwrap().as_fd(), &key, &mut kept).unwrap();
+            assert_eq!(kept, value);
+        });
+    }
 }

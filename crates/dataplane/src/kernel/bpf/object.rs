@@ -146,7 +146,7 @@ pub(crate) fn load(
         }
         maps => maps?,
     };
-    let maps = maps.with_swappable_picks(&pins)?;
+    let maps = maps.with_swappable_maps(&pins)?;
     let samples = Samples {
         drops: ring(&mut ebpf, "SAMPLES")?,
         trace_events: ring(&mut ebpf, "SIGHTINGS")?,

@@ -15,6 +15,7 @@ use super::object::{LoadError, Programs, lru_entries};
 use super::pins::{PinError, Pins};
 use super::sys::{self, MapInfo};
 use super::table::{Table, TableError};
+use super::typed;
 use crate::tables::Tables;
 
 macro_rules! with_outer {
@@ -39,6 +40,9 @@ pub(super) const SWAPPED: [(&str, &str); 13] = with_outer![
     "REPLIES",
     "SERVICES",
 ];
+
+/// Those whose values are plain numbers in the eBPF object. The others have structures.
+const WITH_NUMBERS: [&str; 4] = ["CURSORS", "PICKS", "RATES", "REPLIES"];
 
 /// An LRU map that is created at its first use: the kernel allocates all of its entries at once.
 pub(super) struct Optional {
@@ -185,8 +189,18 @@ pub(super) fn joined<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
     result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
+/// Whether its outer map takes this map only if that is [`typed`].
+pub(super) fn needs_types(name: &str) -> bool {
+    is_swapped(name) && !WITH_NUMBERS.contains(&name)
+}
+
 pub(super) fn create(name: &'static str, definition: &MapInfo) -> Result<OwnedFd, TableError> {
-    sys::map_create(name, definition).map_err(|source| TableError::Kernel {
+    let created = if needs_types(name) {
+        typed::create(name, definition)
+    } else {
+        sys::map_create(name, definition, None)
+    };
+    created.map_err(|source| TableError::Kernel {
         action: "create",
         name,
         source,

@@ -10,8 +10,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use attributes::{
-    BatchAttributes, ElementAttributes, IdAttributes, InfoAttributes, LinkCreateAttributes,
-    LinkUpdateAttributes, MapAttributes, ObjectAttributes, TestRunAttributes,
+    BatchAttributes, BtfAttributes, ElementAttributes, IdAttributes, InfoAttributes,
+    LinkCreateAttributes, LinkUpdateAttributes, MapAttributes, ObjectAttributes, TestRunAttributes,
 };
 pub(super) use attributes::{LinkInfo, MapInfo};
 
@@ -29,6 +29,7 @@ enum Command {
     NextProgram = 11,
     ProgramById = 13,
     ObjectInfo = 15,
+    BtfLoad = 18,
     LookupBatch = 24,
     UpdateBatch = 26,
     DeleteBatch = 27,
@@ -108,8 +109,23 @@ fn own(fd: i32) -> OwnedFd {
 pub(super) const HASH: u32 = 1;
 pub(super) const LRU_HASH: u32 = 9;
 
-/// Creates an empty map.
-pub(super) fn map_create(name: &str, definition: &MapInfo) -> io::Result<OwnedFd> {
+/// Loads types in the format BTF.
+pub(super) fn btf_load(data: &[u8]) -> io::Result<OwnedFd> {
+    let mut attributes = BtfAttributes {
+        data: address(data),
+        size: u32::try_from(data.len()).map_err(io::Error::other)?,
+        ..BtfAttributes::default()
+    };
+    // SAFETY: the slice outlives the call, and has the stated size.
+    unsafe { call(Command::BtfLoad, &mut attributes) }.map(own)
+}
+
+/// Creates an empty map. `types` are loaded types, with the numbers of those of the keys and the values.
+pub(super) fn map_create(
+    name: &str,
+    definition: &MapInfo,
+    types: Option<(BorrowedFd<'_>, [u32; 2])>,
+) -> io::Result<OwnedFd> {
     let mut attributes = MapAttributes {
         map_type: definition.map_type,
         key_size: definition.key_size,
@@ -118,6 +134,10 @@ pub(super) fn map_create(name: &str, definition: &MapInfo) -> io::Result<OwnedFd
         map_flags: definition.map_flags,
         ..MapAttributes::default()
     };
+    if let Some((btf, [key, value])) = types {
+        attributes.btf_fd = number(btf);
+        (attributes.btf_key_type, attributes.btf_value_type) = (key, value);
+    }
     // The last byte stays zero.
     for (byte, letter) in attributes.name[..15].iter_mut().zip(name.bytes()) {
         *byte = letter;

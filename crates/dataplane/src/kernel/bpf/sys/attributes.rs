@@ -13,6 +13,20 @@ pub(super) struct MapAttributes {
     pub(super) inner_map_fd: u32,
     pub(super) numa_node: u32,
     pub(super) name: [u8; 16],
+    pub(super) ifindex: u32,
+    pub(super) btf_fd: u32,
+    pub(super) btf_key_type: u32,
+    pub(super) btf_value_type: u32,
+}
+
+/// The part of `union bpf_attr` that the loading of types reads.
+#[repr(C)]
+#[derive(Default)]
+pub(super) struct BtfAttributes {
+    pub(super) data: u64,
+    pub(super) log: u64,
+    pub(super) size: u32,
+    pub(super) log_size: u32,
 }
 
 /// The part of `union bpf_attr` that the element commands read.
@@ -106,6 +120,10 @@ pub(in crate::kernel::bpf) struct MapInfo {
     pub(in crate::kernel::bpf) value_size: u32,
     pub(in crate::kernel::bpf) max_entries: u32,
     pub(in crate::kernel::bpf) map_flags: u32,
+    /// The name, and the device of an offloaded map.
+    pub(in crate::kernel::bpf) unused: [u64; 5],
+    /// 0 for a map without types.
+    pub(in crate::kernel::bpf) btf_id: u32,
 }
 
 /// The beginning of `struct bpf_link_info`, for a tcx link.
