@@ -96,7 +96,7 @@ pub(crate) enum Measurement {
     ManagerRestart,
     /// 2,000 published services of ten replicas, through managers, until a kernel has them.
     ClusterScale,
-    /// One manager with up to 2,000 simulated nodes and 100,000 tasks.
+    /// One manager with up to 10,000 simulated nodes of 50 tasks.
     Nodes,
     /// CPU time of each command of netctl and Docker's client beside 2,000 services, against 20.
     Commands,
