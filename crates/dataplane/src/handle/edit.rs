@@ -32,12 +32,8 @@ impl Dataplane {
         let facts = self.edit_facts(desired, &edit).await?;
         let mut applied = self.applied.take()?;
         let mut staged = applied.stage(desired, &edit, facts)?;
-        staged.observed.table_capacity = self.maps.backend_tables.capacity();
-        staged
-            .observed
-            .quarantine
-            .extend(self.quarantined(Instant::now()));
-        let outcome = self.execute_edit(&mut applied, &staged).await?;
+        let changes = self.plan_edit(&mut staged)?;
+        let outcome = self.execute_edit(&mut applied, &staged, changes).await?;
         self.identities.clone_from(&applied.desired.identities);
         // After an error, full passes try again.
         if self.policy != applied.desired.policy
@@ -92,17 +88,36 @@ impl Dataplane {
         })
     }
 
+    /// `None` if a backend table finds no room.
+    fn plan_edit(&mut self, staged: &mut Staged) -> Option<Vec<Change>> {
+        let (wanted, observed) = (&staged.wanted, &mut staged.observed);
+        observed.table_capacity = self.maps.backend_tables.capacity();
+        let in_use = observed.quarantine.len();
+        observed.quarantine.extend(self.quarantined(Instant::now()));
+        loop {
+            let changes = plan(wanted, observed);
+            if truncated(&wanted.tables, &changes, observed.table_capacity).is_empty() {
+                return Some(changes);
+            }
+            if !self.reclaim_tables().ok()? {
+                return None;
+            }
+            observed.quarantine.truncate(in_use);
+        }
+    }
+
     /// `None` if any change fails.
-    async fn execute_edit(&mut self, applied: &mut Applied, staged: &Staged) -> Option<Outcome> {
+    async fn execute_edit(
+        &mut self,
+        applied: &mut Applied,
+        staged: &Staged,
+        mut changes: Vec<Change>,
+    ) -> Option<Outcome> {
         let (wanted, observed, present) = (
             &staged.wanted,
             &staged.observed,
             &staged.observed.kernel_state,
         );
-        let mut changes = plan(wanted, observed);
-        if !truncated(&wanted.tables, &changes, observed.table_capacity).is_empty() {
-            return None;
-        }
         self.programs.provide(&self.maps, &wanted.tables).ok()?;
         changes.retain(|it| !matches!(it, Change::WriteFile { path, .. } | Change::RemoveFile { path } if resolver::is_foreign(path, &self.names)));
         // The watchers hear of the changes before they can see them.

@@ -36,6 +36,9 @@ impl Dataplane {
                 &changes,
                 prepared.observed.table_capacity,
             );
+            if !truncated.is_empty() && self.reclaim_tables().map_err(|it| vec![problem(it)])? {
+                continue;
+            }
             let larger = (prepared.observed.table_capacity * PICKS_FACTOR).min(bpf::MOST_PICKS);
             if truncated.is_empty() || larger <= self.picks_capacity {
                 let provided = self.programs.provide(&self.maps, &prepared.wanted.tables);

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use super::Dataplane;
-use crate::kernel::bpf::ContentsError;
+use crate::kernel::bpf::{ContentsError, MOST_PICKS, TableError};
 use crate::plan::{Change, Observed, TableChange};
 use crate::tables::{FrontendKey, TableLocation};
 
@@ -19,6 +19,19 @@ impl Dataplane {
             .retain(|(since, _)| now.saturating_duration_since(*since) < QUARANTINE);
         let ranges = self.quarantine.iter().map(|(_, range)| range.clone());
         ranges.collect()
+    }
+
+    /// Ends the quarantine of all ranges if the array cannot grow any more, and returns whether that has freed any.
+    ///
+    /// A burst of changes can replace more tables in [`QUARANTINE`] than the array holds. The kernel confirms that no
+    /// program reads these ranges, which takes some milliseconds.
+    pub(super) fn reclaim_tables(&mut self) -> Result<bool, TableError> {
+        if self.quarantine.is_empty() || self.maps.backend_tables.capacity() < MOST_PICKS {
+            return Ok(false);
+        }
+        self.programs.await_running()?;
+        self.quarantine.clear();
+        Ok(true)
     }
 
     /// Quarantines the ranges of the backend table array that the plan frees.

@@ -10,6 +10,7 @@ use model::persistent::Persistent as _;
 use super::connections::{connect, listen};
 use super::program_cache::programs;
 use super::{desired, settings, vip};
+use crate::kernel::bpf::MOST_PICKS;
 use crate::kernel::testing::{Namespace, in_node, run};
 use crate::policy::Enforcement;
 use crate::{Dataplane, Desired};
@@ -54,6 +55,34 @@ fn maps_grow_under_load_with_the_same_programs_and_exact_counts() {
         assert_eq!(programs(&directory), before);
         let counted = dataplane.maps.loads.get(&1).unwrap().unwrap();
         assert_eq!(counted.sockets_opened, connections + 1);
+    });
+}
+
+#[test]
+fn replaced_tables_make_room_in_an_array_that_cannot_grow() {
+    in_node("192.0.2.1/24", |directory| async move {
+        let (server, client) = (Namespace::new(), Namespace::new());
+        let mut wanted = pair(&[&server, &client]);
+        let mut dataplane = Dataplane::open(settings(&directory)).await.unwrap();
+        dataplane.picks_capacity = MOST_PICKS;
+        dataplane.apply(&wanted).await.unwrap();
+        let (listener, backend) = (listen(&server), wanted.backends[&1].clone());
+
+        for (added, is_full_pass) in [(10..20, false), (20..30, true)] {
+            let much_later = Instant::now() + Duration::from_secs(3600);
+            dataplane.quarantine.push((much_later, 0..MOST_PICKS));
+            for id in added {
+                wanted.backends.insert(id, backend.clone());
+                wanted.services.get_mut(&vip(80)).unwrap().backends.push(id);
+            }
+            let report = if is_full_pass {
+                dataplane.audit(&wanted).await
+            } else {
+                dataplane.apply(&wanted).await
+            };
+            assert_eq!(report.unwrap().audited, is_full_pass);
+            connect(&client, "10.0.1.100:80", &listener);
+        }
     });
 }
 
