@@ -237,6 +237,9 @@ fn rolling_at(site: Site) -> Result<Vec<Row>> {
         lab.netctl("n2", &["service", "update", "--force", "web"])?;
     }
     let report = running.stop()?;
+    if report.errors > 0 {
+        progress(&format!("  {:?}; {}", report.error_kinds, keep_logs(&lab)));
+    }
     labs::retire(lab);
     let errors = u32::try_from(report.errors).unwrap_or(u32::MAX);
     Ok(vec![

@@ -30,6 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// The work that follows a command has ended when the manager uses less than [`BUSY`] of a CPU for this long.
 const QUIET: Duration = Duration::from_millis(100);
 const BUSY: f64 = 0.1;
+const IDLE_SAMPLES: usize = 5;
 
 pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
     let steps = script::steps()?;
@@ -131,7 +132,7 @@ impl Cluster {
     }
 
     fn measure(self, steps: &[&Step], effort: &Effort) -> Result<Measured> {
-        let idle = cpu::share(self.manager, effort.window)? / 100.0;
+        let idle = self.idle(effort.window)?;
         let mut costs = vec![Vec::new(); steps.len()];
         for round in 1..=effort.rounds {
             progress(&format!("  round {round}"));
@@ -150,6 +151,13 @@ impl Cluster {
         };
         labs::retire(self.lab);
         Ok(measured)
+    }
+
+    /// The share of a CPU that the manager uses without commands. It is the lowest of several: an audit in the sample
+    /// would be subtracted from every command.
+    fn idle(&self, window: Duration) -> Result<f64> {
+        let mut samples = (0..IDLE_SAMPLES).map(|_| cpu::share(self.manager, window));
+        samples.try_fold(1.0, |lowest, per_cent| Ok((per_cent? / 100.0).min(lowest)))
     }
 
     /// CPU seconds of the client, and of the manager until it is quiet again, without the share that it uses when `idle`.
