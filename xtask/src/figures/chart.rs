@@ -38,10 +38,10 @@ const GROUPS: [Group; 5] = [
     Group {
         title: "Connections to a VIP",
         benchmark: "vip-crr",
-        limit: ("straight to the task", "packet"),
+        limit: ("straight to the task", "socket"),
         peers: &[
-            ("nftables", "packet-nftables"),
-            ("haproxy", "packet-haproxy"),
+            ("nftables", "socket-nftables"),
+            ("haproxy", "socket-haproxy"),
         ],
         setting: None,
     },
