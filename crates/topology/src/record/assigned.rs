@@ -340,6 +340,13 @@ mod tests {
         let draining = all[4].with_backends(&all[3], &all[3].backends()).unwrap();
         let expected = next(&all[0], vec![service("a", 4, &["web-1"])]);
         assert_eq!(encode(&draining), encode(&expected));
+
+        // A service that leaves with its backend keeps its settings until the drain ends.
+        let mut former = next(&all[0], vec![service("a", 4, &["web-1"])]);
+        let settings = former.steering.services.entry("a".to_owned()).or_default();
+        settings.handover = Some(model::steering::Handover::Standby);
+        let draining = next(&former, Vec::new()).with_backends(&former, &former.backends());
+        assert_eq!(encode(&draining.unwrap()), encode(&former));
     }
 
     /// Tasks with these numbers on a network.

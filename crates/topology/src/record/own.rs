@@ -142,8 +142,8 @@ impl OwnRecords {
         }
     }
 
-    /// These records and some `backends` of `former` ones, each with what it needs: its service, its task and their networks. `None`
-    /// if they conflict with these records.
+    /// These records and some `backends` of `former` ones, each with what it needs: its service with its settings, its task and
+    /// their networks. `None` if they conflict with these records.
     #[must_use]
     pub fn with_backends(
         &self,
@@ -151,7 +151,7 @@ impl OwnRecords {
         backends: &BTreeSet<(String, String)>,
     ) -> Option<Self> {
         let (mut next, mut has_new_objects) = (self.clone(), false);
-        let (file, former) = (&mut next.file, &former.file);
+        let (file, settings, former) = (&mut next.file, &former.steering.services, &former.file);
         for service in &former.services {
             let name = text(&service.value.name);
             let mut kept = service.clone();
@@ -175,6 +175,9 @@ impl OwnRecords {
                 None => {
                     add_network(file, former, text(&kept.value.network));
                     file.services.push(kept);
+                    // A port without its handover would reset the connections of the other program.
+                    let settings = settings.get(name).map(|own| (name.to_owned(), own.clone()));
+                    next.steering.services.extend(settings);
                     has_new_objects = true;
                 }
             }
