@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// The work that follows a command has ended when the manager uses less than [`BUSY`] of a CPU for this long.
 const QUIET: Duration = Duration::from_millis(100);
 const BUSY: f64 = 0.1;
-const IDLE_SAMPLES: usize = 5;
+const IDLE_SAMPLES: usize = 9;
 
 pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
     let steps = script::steps()?;
@@ -153,11 +153,18 @@ impl Cluster {
         Ok(measured)
     }
 
-    /// The share of a CPU that the manager uses without commands. It is the lowest of several: an audit in the sample
-    /// would be subtracted from every command.
+    /// The share of a CPU that the manager uses without commands. It is subtracted for commands that wait seconds, so it
+    /// has to be exact: the median leaves out an audit, and the times of threads are finer than the ticks of a process.
     fn idle(&self, window: Duration) -> Result<f64> {
-        let mut samples = (0..IDLE_SAMPLES).map(|_| cpu::share(self.manager, window));
-        samples.try_fold(1.0, |lowest, per_cent| Ok((per_cent? / 100.0).min(lowest)))
+        let sample = |_| {
+            let before = cpu::of_threads(self.manager)?;
+            sleep(window);
+            Ok((cpu::of_threads(self.manager)? - before) / window.as_secs_f64())
+        };
+        let samples: Vec<_> = (0..IDLE_SAMPLES).map(sample).collect::<Result<_>>()?;
+        let (share, _) = median(&samples).context("no sample")?;
+        progress(&format!("  idle at {:.2} % of a CPU", 100.0 * share));
+        Ok(share)
     }
 
     /// CPU seconds of the client, and of the manager until it is quiet again, without the share that it uses when `idle`.
