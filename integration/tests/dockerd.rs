@@ -136,9 +136,12 @@ POST /swarm/unlock {"UnlockKey":"x"}
 DELETE /services/svc
 DELETE /services/svc
 ? POST /swarm/leave
-POST /swarm/leave?force=1
 DELETE /containers/aa?force=1&v=1
 "#;
+
+/// The last request. Its answers are not compared: dockerd gives its agent 15 seconds to stop, and answers 500 on a machine that is
+/// too busy for that.
+const FORCED_LEAVE: &str = "POST /swarm/leave?force=1";
 
 /// Fields of Docker's answers that netd's lack, by the beginning of their path.
 const MISSING: &[&str] = &[
@@ -193,6 +196,8 @@ fn answers_are_those_of_dockers_own_daemon() -> Result<()> {
         let found = difference(&expected, &answer, is_free);
         differences.extend(found.map(|found| format!("{request}\n  {found}")));
     }
+    ask(&docker.socket(), FORCED_LEAVE)?;
+    assert_eq!(ask(&lab.socket("n1"), FORCED_LEAVE)?, (200, Value::Null));
     logs::compare(&lab, &docker)?;
     docker.stop()?;
     ensure!(differences.is_empty(), "{}", differences.join("\n"));
@@ -228,7 +233,9 @@ fn difference(expected: &(u16, Value), answer: &(u16, Value), is_free: bool) -> 
     // Later releases of Docker, too, say whose fault it is.
     let is_refined = *status == 500 && (400..500).contains(own_status);
     if status != own_status && !is_refined {
-        return Some(format!("status {status}, here {own_status}: {own}"));
+        return Some(format!(
+            "status {status}: {expected}, here {own_status}: {own}"
+        ));
     }
     if *status >= 400 {
         let text = |answer: &Value| plain(answer["message"].as_str().unwrap_or_default());
