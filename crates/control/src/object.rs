@@ -104,6 +104,31 @@ macro_rules! objects {
             $(pub(crate) $table: Table<$kind>,)*
         }
 
+        impl ObjectTables {
+            pub(crate) fn get(&self, kind: Kind, id: Id) -> Option<Object> {
+                match kind {
+                    $(Kind::$kind => self.$table.get(&id).cloned().map(Object::$kind),)*
+                }
+            }
+
+            /// All objects, by kind and identifier.
+            pub(crate) fn all(&self) -> impl Iterator<Item = Object> {
+                std::iter::empty()$(.chain(self.$table.values().cloned().map(Object::$kind)))*
+            }
+
+            pub(crate) fn insert(&mut self, object: &Object) {
+                match object {
+                    $(Object::$kind(new) => drop(self.$table.insert(new.id, new.clone())),)*
+                }
+            }
+
+            pub(crate) fn remove(&mut self, object: &Object) {
+                match object {
+                    $(Object::$kind(old) => drop(self.$table.remove(&old.id)),)*
+                }
+            }
+        }
+
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
         pub enum Object {
             $($(#[$doc])* $kind(Arc<$kind>),)*

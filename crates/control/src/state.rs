@@ -7,11 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use model::Id;
 use serde::{Deserialize, Serialize};
 
-use crate::object::{
-    ApiToken, Cluster, Config, Edge, Kind, LeftTies, Meta, Network, Node, NodeContainers, NodeData,
-    NodeVolumes, Object, ObjectTables, PortRule, SavedRevision, Secret, Service, Slot,
-    StackHistory, Stored, Table, Takeover, Task, TaskEndings, Volume,
-};
+use crate::object::{Cluster, Kind, Meta, Network, Object, ObjectTables, Slot, Stored, Task};
 use crate::time::Time;
 
 mod find;
@@ -156,27 +152,7 @@ impl State {
 
     /// Kind and identifier of all objects.
     pub(crate) fn keys(&self) -> impl Iterator<Item = (Kind, Id)> {
-        fn each<T: Stored>(table: &Table<T>) -> impl Iterator<Item = (Kind, Id)> {
-            table.keys().map(|id| (T::KIND, *id))
-        }
-        each(&self.tables.clusters)
-            .chain(each(&self.tables.nodes))
-            .chain(each(&self.tables.networks))
-            .chain(each(&self.tables.services))
-            .chain(each(&self.tables.tasks))
-            .chain(each(&self.tables.secrets))
-            .chain(each(&self.tables.configs))
-            .chain(each(&self.tables.volumes))
-            .chain(each(&self.tables.tokens))
-            .chain(each(&self.tables.stacks))
-            .chain(each(&self.tables.containers))
-            .chain(each(&self.tables.edges))
-            .chain(each(&self.tables.inventories))
-            .chain(each(&self.tables.endings))
-            .chain(each(&self.tables.revisions))
-            .chain(each(&self.tables.port_rules))
-            .chain(each(&self.tables.left_ties))
-            .chain(each(&self.tables.node_data))
+        self.tables.all().map(|object| object.key())
     }
 
     /// The cluster's settings, once it is created.
@@ -307,27 +283,7 @@ impl State {
     }
 
     pub(crate) fn object(&self, kind: Kind, id: Id) -> Option<Object> {
-        match kind {
-            Kind::Cluster => self.get(id).cloned().map(Cluster::wrap),
-            Kind::Node => self.get(id).cloned().map(Node::wrap),
-            Kind::Network => self.get(id).cloned().map(Network::wrap),
-            Kind::Service => self.get(id).cloned().map(Service::wrap),
-            Kind::Task => self.get(id).cloned().map(Task::wrap),
-            Kind::Secret => self.get(id).cloned().map(Secret::wrap),
-            Kind::Config => self.get(id).cloned().map(Config::wrap),
-            Kind::Volume => self.get(id).cloned().map(Volume::wrap),
-            Kind::ApiToken => self.get(id).cloned().map(ApiToken::wrap),
-            Kind::StackHistory => self.get(id).cloned().map(StackHistory::wrap),
-            Kind::NodeContainers => self.get(id).cloned().map(NodeContainers::wrap),
-            Kind::Edge => self.get(id).cloned().map(Edge::wrap),
-            Kind::NodeVolumes => self.get(id).cloned().map(NodeVolumes::wrap),
-            Kind::TaskEndings => self.get(id).cloned().map(TaskEndings::wrap),
-            Kind::SavedRevision => self.get(id).cloned().map(SavedRevision::wrap),
-            Kind::PortRule => self.get(id).cloned().map(PortRule::wrap),
-            Kind::LeftTies => self.get(id).cloned().map(LeftTies::wrap),
-            Kind::NodeData => self.get(id).cloned().map(NodeData::wrap),
-            Kind::Takeover => self.get(id).cloned().map(Takeover::wrap),
-        }
+        self.tables.get(kind, id)
     }
 
     /// Replaces an object, and updates the indexes.
@@ -353,35 +309,14 @@ impl State {
         if let Some(name) = object.name() {
             self.names.remove(&name_key(object.kind(), name));
         }
-        match object {
-            Object::Cluster(_) => drop(self.tables.clusters.remove(&id)),
-            Object::Node(node) => {
-                self.tables.nodes.remove(&id);
-                self.nodes.remove(node);
-            }
-            Object::Network(_) => drop(self.tables.networks.remove(&id)),
-            Object::Service(_) => drop(self.tables.services.remove(&id)),
-            Object::Secret(_) => drop(self.tables.secrets.remove(&id)),
-            Object::Config(_) => drop(self.tables.configs.remove(&id)),
-            Object::Volume(_) => drop(self.tables.volumes.remove(&id)),
-            Object::ApiToken(_) => drop(self.tables.tokens.remove(&id)),
-            Object::StackHistory(_) => drop(self.tables.stacks.remove(&id)),
-            Object::NodeContainers(_) => drop(self.tables.containers.remove(&id)),
-            Object::Edge(_) => drop(self.tables.edges.remove(&id)),
-            Object::NodeVolumes(_) => drop(self.tables.inventories.remove(&id)),
-            Object::TaskEndings(_) => drop(self.tables.endings.remove(&id)),
-            Object::SavedRevision(_) => drop(self.tables.revisions.remove(&id)),
-            Object::PortRule(_) => drop(self.tables.port_rules.remove(&id)),
-            Object::LeftTies(_) => drop(self.tables.left_ties.remove(&id)),
-            Object::NodeData(_) => drop(self.tables.node_data.remove(&id)),
-            Object::Takeover(_) => drop(self.tables.takeovers.remove(&id)),
-            Object::Task(task) => {
-                self.tables.tasks.remove(&id);
-                self.tasks_of_services
-                    .remove(&(task.service, task.slot, id));
-                if let Some(node) = task.node {
-                    self.tasks_on_nodes.remove(&(node, id));
-                }
+        self.tables.remove(object);
+        if let Object::Node(node) = object {
+            self.nodes.remove(node);
+        } else if let Object::Task(task) = object {
+            self.tasks_of_services
+                .remove(&(task.service, task.slot, id));
+            if let Some(node) = task.node {
+                self.tasks_on_nodes.remove(&(node, id));
             }
         }
     }
@@ -391,34 +326,13 @@ impl State {
         if let Some(name) = object.name() {
             self.names.insert(name_key(object.kind(), name), id);
         }
-        match object {
-            Object::Cluster(it) => drop(self.tables.clusters.insert(id, it.clone())),
-            Object::Node(node) => {
-                self.tables.nodes.insert(id, node.clone());
-                self.nodes.insert(node);
-            }
-            Object::Network(it) => drop(self.tables.networks.insert(id, it.clone())),
-            Object::Service(it) => drop(self.tables.services.insert(id, it.clone())),
-            Object::Secret(it) => drop(self.tables.secrets.insert(id, it.clone())),
-            Object::Config(it) => drop(self.tables.configs.insert(id, it.clone())),
-            Object::Volume(it) => drop(self.tables.volumes.insert(id, it.clone())),
-            Object::ApiToken(it) => drop(self.tables.tokens.insert(id, it.clone())),
-            Object::StackHistory(it) => drop(self.tables.stacks.insert(id, it.clone())),
-            Object::NodeContainers(it) => drop(self.tables.containers.insert(id, it.clone())),
-            Object::Edge(it) => drop(self.tables.edges.insert(id, it.clone())),
-            Object::NodeVolumes(it) => drop(self.tables.inventories.insert(id, it.clone())),
-            Object::TaskEndings(it) => drop(self.tables.endings.insert(id, it.clone())),
-            Object::SavedRevision(it) => drop(self.tables.revisions.insert(id, it.clone())),
-            Object::PortRule(it) => drop(self.tables.port_rules.insert(id, it.clone())),
-            Object::LeftTies(it) => drop(self.tables.left_ties.insert(id, it.clone())),
-            Object::NodeData(data) => drop(self.tables.node_data.insert(id, data.clone())),
-            Object::Takeover(record) => drop(self.tables.takeovers.insert(id, record.clone())),
-            Object::Task(task) => {
-                self.tables.tasks.insert(id, task.clone());
-                self.tasks_of_services.insert((task.service, task.slot, id));
-                if let Some(node) = task.node {
-                    self.tasks_on_nodes.insert((node, id));
-                }
+        self.tables.insert(object);
+        if let Object::Node(node) = object {
+            self.nodes.insert(node);
+        } else if let Object::Task(task) = object {
+            self.tasks_of_services.insert((task.service, task.slot, id));
+            if let Some(node) = task.node {
+                self.tasks_on_nodes.insert((node, id));
             }
         }
     }
@@ -468,31 +382,9 @@ impl From<Contents> for State {
 
 impl From<State> for Contents {
     fn from(state: State) -> Self {
-        fn each<T: Stored>(table: Table<T>) -> impl Iterator<Item = Object> {
-            table.into_iter().map(|(_, object)| T::wrap(object))
-        }
-        let recent = state.recent.iter().collect();
-        let objects = each(state.tables.clusters)
-            .chain(each(state.tables.nodes))
-            .chain(each(state.tables.networks))
-            .chain(each(state.tables.services))
-            .chain(each(state.tables.tasks))
-            .chain(each(state.tables.secrets))
-            .chain(each(state.tables.configs))
-            .chain(each(state.tables.volumes))
-            .chain(each(state.tables.tokens))
-            .chain(each(state.tables.stacks))
-            .chain(each(state.tables.containers))
-            .chain(each(state.tables.edges))
-            .chain(each(state.tables.inventories))
-            .chain(each(state.tables.endings))
-            .chain(each(state.tables.revisions))
-            .chain(each(state.tables.port_rules))
-            .chain(each(state.tables.left_ties))
-            .chain(each(state.tables.node_data));
         Self {
-            objects: objects.collect(),
-            recent,
+            objects: state.tables.all().collect(),
+            recent: state.recent.iter().collect(),
             time: state.time,
             format: Some(state.format).filter(|it| *it != Format::FIRST),
         }

@@ -103,3 +103,19 @@ fn what_is_proposed_twice_is_carried_out_once() {
     assert_eq!(state.apply(transaction, 3), Ok(Vec::new()));
     assert!(state.named::<Secret>("a").is_none());
 }
+
+#[test]
+fn a_snapshot_has_the_record_of_a_takeover() {
+    let mut state = State::default();
+    let takeover = crate::Takeover {
+        id: Id::new(7),
+        meta: Meta::default(),
+        record: model::spec::TakeoverRecord::default(),
+    };
+    decide(&mut state, 5, |draft| draft.put(takeover));
+    let restored = State::from(Contents::from(state));
+    assert_eq!(
+        Vec::from_iter(restored.keys()),
+        [(Kind::Takeover, Id::new(7))]
+    );
+}
