@@ -199,8 +199,13 @@ $PATH {{"/data":{{}},"/inherited":{{}}}} 0
     let script = r#"
         export DOCKER_BUILDKIT=0; mkdir context/empty; echo docs >context/Dockerfile.dockerignore
         build() { printf '%s\n' 'FROM base AS first' "$@" >context/Dockerfile; docker build -t case context >&2; }
-        tar --owner=501 -C context/docs -czf context/a.tgz .; build 'ADD *.tgz /tmp/' 'ADD --chown=app a.tgz b'
-        docker run --rm case sh -c 'echo $(stat -c %a /tmp; stat -c %u /tmp /tmp/needed b/needed)'
+        mkdir -p context/bits/shared; touch context/bits/su; chown -R 501 context/bits
+        chmod 4755 context/bits/su; chmod 3775 context/bits/shared
+        tar --owner=501 -C context/docs -czf context/a.tgz .
+        build 'ADD *.tgz /tmp/' 'ADD --chown=app a.tgz b' 'COPY bits c' 'ADD --chown=app bits/su* d/'
+        docker run --rm case sh -c 'echo $(stat -c %a /tmp; stat -c %u /tmp /tmp/needed b/needed)
+            echo $(stat -c %a:%u c/su c/shared d/su)'
+        rm -r context/bits
         mkdir -p context/root/link; build 'COPY root /' 2>&1 | grep -q 'which is a link' || echo 'a link is replaced'
         build 'COPY empty /new'
         build 'COPY --chown=app empty /new' 'COPY main /app/.' 'RUN echo own >main' \
@@ -209,7 +214,7 @@ $PATH {{"/data":{{}},"/inherited":{{}}}} 0
         build 'CMD ["x"]' 'FROM first' 'ENTRYPOINT ["echo"]'; build 'CMD ["x"]' 'ENTRYPOINT ["echo"]'; docker run --rm case"#;
     let output = run(&lab, script)?;
     ensure!(
-        output == "1777 0 501 1000\n1000\nnew\nown\nmain\n0\nx\n",
+        output == "1777 0 501 1000\n4755:0 3775:0 4755:1000\n1000\nnew\nown\nmain\n0\nx\n",
         "{output}"
     );
     check_refusals(&lab)?;

@@ -22,6 +22,10 @@ pub(super) const DETOUR: &str = "detour";
 pub(super) const IGNORED: &str = "ignored";
 /// Maximum length of a Dockerfile or a list of patterns in bytes.
 const MAX_TEXT: u64 = 16 << 20;
+/// The setuid and setgid bits of a mode.
+const SET_ID: u32 = 0o6000;
+/// The name that netctl gives the Dockerfile in a context.
+const NETCTL_DOCKERFILE: &str = ".netd.Dockerfile";
 
 #[derive(Debug)]
 pub(super) struct Context {
@@ -64,9 +68,12 @@ impl Context {
             text => Rules::parse(&text?).map(Some),
         };
         fs::write(self.work.join(IGNORED), "")?;
-        if let Some(rules) =
-            read(&format!("{dockerfile}.dockerignore"))?.or(read(".containerignore")?)
-        {
+        let mut own_rules = read(&format!("{dockerfile}.dockerignore"))?;
+        // `stack deploy` of netctl 0.10.0 lists the files that it has added there.
+        if own_rules.is_none() && dockerfile == NETCTL_DOCKERFILE {
+            own_rules = read(".containerignore")?;
+        }
+        if let Some(rules) = own_rules {
             let root = self.work.join(CONTEXT);
             for entry in WalkDir::new(&root).min_depth(1).contents_first(true) {
                 let entry = entry?;
@@ -134,8 +141,20 @@ impl Context {
         first?.ok()
     }
 
-    /// The files in one directory that a pattern matches, if all of them are archives.
-    pub(super) fn archives(&self, source: &str) -> Option<Vec<String>> {
+    /// Whether a source may have a file with the setuid or setgid bit. For a pattern, the whole context counts.
+    pub(super) fn has_set_id(&self, source: &str) -> bool {
+        let path = if is_pattern(source) { "/" } else { source };
+        self.locate(path).is_ok_and(|root| {
+            let mut files = WalkDir::new(root).into_iter().flatten();
+            files.any(|file| {
+                file.metadata()
+                    .is_ok_and(|about| about.mode() & SET_ID != 0)
+            })
+        })
+    }
+
+    /// The files in one directory that a pattern of `ADD` matches, if all are archives or one has a setuid or setgid bit.
+    pub(super) fn expand(&self, source: &str) -> Option<Vec<String>> {
         let (directory, pattern) = source.rsplit_once('/').unwrap_or((".", source));
         let rules = Rules::parse(&format!("/{pattern}"))
             .ok()
@@ -153,8 +172,9 @@ impl Context {
                 .filter(|it| rules.excludes(it))
                 .map(|it| format!("{directory}/{it}")),
         );
-        (!paths.is_empty() && paths.iter().all(|it| self.first_entry(it).is_some()))
-            .then_some(paths)
+        let is_special = paths.iter().all(|path| self.first_entry(path).is_some())
+            || paths.iter().any(|path| self.has_set_id(path));
+        (!paths.is_empty() && is_special).then_some(paths)
     }
 
     /// False for a pattern that matches no file.
@@ -248,5 +268,37 @@ impl Context {
             ));
         }
         Ok(name)
+    }
+}
+
+/// Whether a source of `COPY` or `ADD` has wildcards.
+pub(super) fn is_pattern(source: &str) -> bool {
+    source.contains(['*', '?', '['])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_dockers_files_of_patterns_hide_files() {
+        for (dockerfile, patterns, is_hidden) in [
+            ("Dockerfile", "Dockerfile.dockerignore", true),
+            ("Dockerfile", ".containerignore", false),
+            ("Dockerfile", "Dockerfile.containerignore", false),
+            (NETCTL_DOCKERFILE, ".netd.Dockerfile.dockerignore", true),
+            (NETCTL_DOCKERFILE, ".containerignore", true),
+        ] {
+            let work = tempfile::tempdir().unwrap();
+            let root = work.path().join(CONTEXT);
+            fs::create_dir(&root).unwrap();
+            for name in [dockerfile, patterns, "listed"] {
+                fs::write(root.join(name), "listed").unwrap();
+            }
+            let context = Context::open(work.path()).unwrap();
+            context.take_dockerfile(Some(dockerfile)).unwrap();
+            let is_kept = root.join("listed").exists();
+            assert_eq!(is_kept, !is_hidden, "{dockerfile} with {patterns}");
+        }
     }
 }

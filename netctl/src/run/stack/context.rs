@@ -15,7 +15,7 @@ use crate::failure::Failure;
 /// The Dockerfile's name in the archive; on the client it may be outside of the context, or in the Compose file.
 pub(super) const DOCKERFILE: &str = ".netd.Dockerfile";
 /// Nodes prefer this file to `.dockerignore`. It hides itself and [`DOCKERFILE`] from `COPY`.
-const HIDDEN: &str = ".containerignore";
+const HIDDEN: &str = ".netd.Dockerfile.dockerignore";
 /// Maximum size of a Dockerfile or `.dockerignore`.
 const MAX_BYTES: u64 = 16 << 20;
 
@@ -36,7 +36,6 @@ impl Context {
         let places = [
             file.with_added_extension("dockerignore"),
             root.join(".dockerignore"),
-            root.join(HIDDEN),
         ];
         let rules = match places.into_iter().find(|it| it.exists()) {
             Some(file) => {

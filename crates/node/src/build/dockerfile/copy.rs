@@ -7,7 +7,10 @@ use super::syntax::Instruction;
 use super::translate::{Writer, flag};
 use super::words::{Expander, literal};
 use crate::build::buildah::Version;
-use crate::build::context::GENERATED;
+use crate::build::context::{GENERATED, is_pattern};
+
+/// The stage with a copy of the whole context.
+const CONTEXT_STAGE: &str = "netd-context";
 
 impl Writer<'_> {
     pub(super) fn copy(
@@ -31,13 +34,17 @@ impl Writer<'_> {
         if keyword == "ADD" {
             sources = sources
                 .into_iter()
-                .flat_map(|it| self.build.context.archives(&it).unwrap_or_else(|| vec![it]))
+                .flat_map(|source| {
+                    self.build
+                        .context
+                        .expand(&source)
+                        .unwrap_or_else(|| vec![source])
+                })
                 .collect();
         }
         let mut has_files = false;
         for source in &sources {
-            let is_remote =
-                keyword == "ADD" && (source.contains("://") || source.starts_with("git@"));
+            let is_remote = keyword == "ADD" && is_url(source);
             if is_remote
                 && (!source.starts_with("http")
                     || source.ends_with(".git")
@@ -50,20 +57,25 @@ impl Writer<'_> {
                 || flags.iter().any(|it| it.0 == "from")
                 || self.build.context.may_have(source)?;
         }
+        let loses_set_id = sources
+            .iter()
+            .any(|source| self.loses_set_id(keyword, source, &flags));
         if keyword == "ADD"
-            && target != "/"
-            && sources.iter().any(|it| self.needs_stage(it, &flags))
+            && (loses_set_id
+                || sources
+                    .iter()
+                    .any(|source| self.needs_stage(source, &flags, &target)))
         {
             for source in sources {
-                if self.needs_stage(&source, &flags) {
-                    self.add_by_stage(source, flags.clone(), &target)?;
-                } else {
-                    self.transfer(keyword, &flags, &[source, target.clone()])?;
-                }
+                self.add_source(source, &flags, &target)?;
             }
         } else if has_files {
             sources.push(target.clone());
-            self.transfer(keyword, &flags, &sources)?;
+            if loses_set_id {
+                self.copy_by_stage(flags.clone(), &sources)?;
+            } else {
+                self.transfer(keyword, &flags, &sources)?;
+            }
         }
         flags.retain(|it| it.0 != "from");
         flags.push(("from", GENERATED.to_owned()));
@@ -79,8 +91,67 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Writes the step for one source of `ADD`.
+    fn add_source(
+        &mut self,
+        source: String,
+        flags: &[(&str, String)],
+        target: &str,
+    ) -> Result<(), Fault> {
+        if self.needs_stage(&source, flags, target) {
+            self.add_by_stage(source, flags.to_vec(), target)
+        } else if self.loses_set_id("ADD", &source, flags) {
+            self.copy_by_stage(flags.to_vec(), &[source, target.to_owned()])
+        } else if is_url(&source) || self.build.context.may_have(&source)? {
+            self.transfer("ADD", flags, &[source, target.to_owned()])
+        } else {
+            Ok(())
+        }
+    }
+
+    /// buildah clears the setuid and setgid bits of the context's files. It keeps those in archives and stages.
+    fn loses_set_id(&self, keyword: &str, source: &str, flags: &[(&str, String)]) -> bool {
+        let context = self.build.context;
+        let may_be_archive =
+            || is_url(source) || is_pattern(source) || context.first_entry(source).is_some();
+        !flags
+            .iter()
+            .any(|(name, _)| ["from", "chmod"].contains(name))
+            && context.has_set_id(source)
+            && (keyword == "COPY" || !may_be_archive())
+    }
+
+    /// Copies files of the context from a stage that has all of them, in front of all other stages.
+    fn copy_by_stage(
+        &mut self,
+        mut flags: Vec<(&str, String)>,
+        paths: &[String],
+    ) -> Result<(), Fault> {
+        if !std::mem::replace(&mut self.out.has_context_stage, true) {
+            // Newer buildah applies the files of patterns at the root of a named context, but none below it.
+            let copy = self.build.context.duplicate("/")?;
+            let rest = std::mem::take(&mut self.out.text);
+            self.line(&format!("FROM scratch AS {CONTEXT_STAGE}"))?;
+            self.transfer(
+                "COPY",
+                &[("from", GENERATED.to_owned())],
+                &[format!("{copy}/"), "/".to_owned()],
+            )?;
+            self.out.text += &rest;
+        }
+        // The files of a stage would keep their owners.
+        if !flags.iter().any(|(name, _)| *name == "chown") {
+            flags.push(("chown", "0:0".to_owned()));
+        }
+        flags.push(("from", CONTEXT_STAGE.to_owned()));
+        self.transfer("COPY", &flags, paths)
+    }
+
     /// buildah gives the destination the owner and mode of an archive's entry `.`, and applies no flags to the others.
-    fn needs_stage(&self, source: &str, flags: &[(&str, String)]) -> bool {
+    fn needs_stage(&self, source: &str, flags: &[(&str, String)], target: &str) -> bool {
+        if target == "/" {
+            return false;
+        }
         let first = self.build.context.first_entry(source);
         first.is_some_and(|it| {
             it.trim_end_matches('/') == "." || flags.iter().any(|it| it.0 == "chown")
@@ -167,4 +238,8 @@ impl Writer<'_> {
         };
         self.line(&format!("{keyword}{flags} {words}"))
     }
+}
+
+fn is_url(source: &str) -> bool {
+    source.contains("://") || source.starts_with("git@")
 }

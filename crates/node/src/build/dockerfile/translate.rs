@@ -38,6 +38,8 @@ pub(in crate::build) struct Translation {
     pub(in crate::build) unused: BTreeSet<String>,
     /// Whether a step runs a command.
     pub(in crate::build) has_run: bool,
+    /// Whether the text has the stage with a copy of the context.
+    pub(super) has_context_stage: bool,
     pub(in crate::build) settings: Settings,
     /// The number of layers that the result has from an image.
     pub(in crate::build) base_layers: usize,
