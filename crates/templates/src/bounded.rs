@@ -1,6 +1,8 @@
 //! Templates of clients, with limits on their depth, work and output.
 
-use gtmpl_ng::{Context, Func, FuncError, Limits, Template, Value};
+use gtmpl_ng::{Context, Func, Limits, Template, Value};
+
+use crate::index::index;
 
 /// Maximum size of an expanded template.
 pub const MAX_OUTPUT_BYTES: usize = 4 << 20;
@@ -97,24 +99,4 @@ fn reason(error: &str) -> String {
         ["template", _, line, _, _, message] => format!("line {line}: {}", message.trim()),
         _ => first.to_owned(),
     }
-}
-
-/// `index LABELS NAME`, or `index LIST POSITION`. As in Go, a missing label is empty; the engine's own function gives `<no value>`.
-fn index(arguments: &[Value]) -> Result<Value, FuncError> {
-    if let [Value::Array(all), Value::Number(position)] = arguments {
-        let found = position
-            .as_u64()
-            .and_then(|it| all.get(usize::try_from(it).ok()?));
-        return found
-            .cloned()
-            .ok_or_else(|| FuncError::Generic("index out of range".into()));
-    }
-    let [
-        Value::Object(labels) | Value::Map(labels),
-        Value::String(name),
-    ] = arguments
-    else {
-        return Err(FuncError::Generic("index needs labels and a name".into()));
-    };
-    Ok(labels.get(name).cloned().unwrap_or_else(|| "".into()))
 }

@@ -2,8 +2,11 @@
 
 use gtmpl_ng::{Func, FuncError, Value};
 
-/// Template functions besides Go's built-in ones.
+use crate::index::index;
+
+/// Template functions besides Go's built-in ones, and an `index` that treats missing keys as Go does.
 pub const DOCKER_FUNCTIONS: &[(&str, Func)] = &[
+    ("index", index),
     ("json", json),
     ("split", split),
     ("join", join),

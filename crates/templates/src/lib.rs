@@ -4,6 +4,7 @@
 
 mod bounded;
 mod docker;
+mod index;
 mod log_tag;
 
 pub use bounded::{MAX_OUTPUT_BYTES, parse, render};

@@ -27,6 +27,11 @@ fn functions_select_instances_services_and_nodes() {
         "false;true;"
     );
     assert_eq!(each("nodes", ".Node"), "n1;");
+    assert_eq!(each("nodes", r#"eq (index .Meta "zone") """#), "true;");
+    assert_eq!(
+        each(r#"service "web""#, r#"index .ServiceMeta "none""#),
+        ";;"
+    );
     assert_eq!(render(r"a\nb").unwrap(), r"a\nb");
 }
 
