@@ -4,9 +4,9 @@
 //! |---|---|---|
 //! | `NODE.node`, `HEX.addr` | the same | A or AAAA: the targets of SRV records |
 //! | `NAME` | `NAME.service` | A, AAAA, SRV |
-//! | `_NAME._tcp`, `_NAME._udp` | the same below `service` | SRV |
+//! | `_NAME._tcp`, `_NAME._udp` | the same, also below `service` | SRV |
 //! | | `TAG.NAME.service` | A, AAAA, SRV |
-//! | | `_NAME._TAG.service` | SRV |
+//! | | `_NAME._TAG`, also below `service` | SRV |
 //!
 //! Dots in names and tags can make two of these equal. The upper one wins, so that a tag never
 //! takes the name of a service, nor a service that of a host.
@@ -81,7 +81,9 @@ impl Index {
             for (label, protocol) in [("tcp", Protocol::Tcp), ("udp", Protocol::Udp)] {
                 let targets = targets.iter().filter(|(it, _)| it.protocol == protocol);
                 let entry = Entry::of(targets).ports_only();
-                index.add_service(&format!("_{name}._{label}"), &entry);
+                let name = format!("_{name}._{label}");
+                index.add_service(&name, &entry);
+                add(&mut index.consul, Key::from(name.as_str()), &entry);
             }
         }
         for (name, targets) in &services {
@@ -124,10 +126,17 @@ impl Index {
         }
         for (tag, targets) in tags {
             let entry = Entry::of(targets);
-            let keys = [format!("{tag}.{name}"), format!("_{name}._{tag}")];
-            let [plain, underscored] = keys.map(|it| service_key(&it));
-            add(&mut self.consul, plain, &entry);
-            add(&mut self.consul, underscored, &entry.ports_only());
+            add(
+                &mut self.consul,
+                service_key(&format!("{tag}.{name}")),
+                &entry,
+            );
+            let (underscored, ports) = (format!("_{name}._{tag}"), entry.ports_only());
+            add(&mut self.consul, service_key(&underscored), &ports);
+            // A tag such as `a.node` must not add names below those of hosts.
+            if !tag.contains('.') {
+                add(&mut self.consul, Key::from(underscored.as_str()), &ports);
+            }
         }
     }
 }

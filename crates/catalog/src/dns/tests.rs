@@ -42,6 +42,18 @@ fn srv_records_come_with_targets_that_resolve() {
 }
 
 #[test]
+fn underscored_names_need_no_label_service() {
+    for name in ["_web._tcp", "_db._udp", "_web._blue"] {
+        let long = ask(&format!("{name}.service.consul"), RecordType::SRV);
+        assert!(!long.answers.is_empty(), "{name}");
+        for zone in ["consul", "dc1.consul"] {
+            let short = ask(&format!("{name}.{zone}"), RecordType::SRV);
+            assert_eq!(data(&short.answers), data(&long.answers), "{name}.{zone}");
+        }
+    }
+}
+
+#[test]
 fn nodes_with_one_name_are_told_apart() {
     let mut catalog = catalog();
     catalog.nodes[2].name = "N1".to_owned();
@@ -83,6 +95,8 @@ fn missing_names_differ_from_missing_records() {
         ("we.netd.internal", RecordType::A, NXDomain),
         ("web.dc1.netd.internal", RecordType::A, NXDomain),
         ("green.web.service.consul", RecordType::A, NXDomain),
+        ("_web._green.consul", RecordType::SRV, NXDomain),
+        ("web.consul", RecordType::A, NXDomain),
         ("web.service.dc2.consul", RecordType::A, NXDomain),
         ("7f000001.addr.consul", RecordType::A, NXDomain),
     ] {
