@@ -1,5 +1,7 @@
 //! Why a command did not do what was asked, in words that help.
 
+mod tls;
+
 use std::fmt::Write;
 use std::io;
 use std::path::PathBuf;
@@ -130,6 +132,9 @@ impl Failure {
             cause = error.source();
         }
         if let Self::Client(error) | Self::Migrate(migrate::Error::Netd(error)) = self {
+            if let Some(explained) = tls::explain(error) {
+                return explained;
+            }
             text.push_str(hint(error));
         }
         text
