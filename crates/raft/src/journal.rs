@@ -1,7 +1,7 @@
 //! Log entries and the vote, in a file that survives power loss.
 
 use std::ops::{Bound, Range, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use openraft::{OptionalSend, RaftLogReader};
 
@@ -17,6 +17,10 @@ use crate::write_format::WriteFormat;
 /// The file, and the records that are about to be written to it. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Journal(Arc<Inner>);
+
+/// A handle of the journal that does not keep its file open.
+#[derive(Clone, Debug)]
+pub(crate) struct WeakJournal(Weak<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -40,6 +44,10 @@ impl Journal {
             wal: wal.into(),
             write_format,
         })))
+    }
+
+    pub(crate) fn downgrade(&self) -> WeakJournal {
+        WeakJournal(Arc::downgrade(&self.0))
     }
 
     #[cfg(test)]
@@ -210,19 +218,25 @@ impl Journal {
         cache.committed = committed;
     }
 
-    /// Writes the commit index, if the entry itself is on disk.
-    pub(crate) fn write_committed(&self, next: u64) -> Result<(), DiskError> {
+    /// Adds the commit index to a batch, if the entry itself is on disk; entries from `next` on are not.
+    pub(crate) fn add_committed(&self, batch: &mut RecordBatch, next: u64) {
         let committed = self.committed();
-        if committed.is_none_or(|it| it.index >= next) {
+        if committed.is_some_and(|last| last.index < next) {
+            Record::Committed(committed).write(batch.format, &mut batch.bytes);
+        }
+    }
+
+    /// Writes the commit index alone, if the entry itself is on disk.
+    pub(crate) fn write_committed(&self, next: u64) -> Result<(), DiskError> {
+        let mut batch = RecordBatch {
+            format: self.0.write_format.format(),
+            ..RecordBatch::default()
+        };
+        self.add_committed(&mut batch, next);
+        if batch.bytes.is_empty() {
             return Ok(());
         }
-        let (format, mut bytes) = (self.0.write_format.format(), Vec::new());
-        Record::Committed(committed).write(format, &mut bytes);
-        self.write(&[RecordBatch {
-            bytes,
-            format,
-            ..RecordBatch::default()
-        }])
+        self.write(&[batch])
     }
 
     /// Encrypts the file with the store's present key.
@@ -250,6 +264,13 @@ impl Journal {
         let facts = vote.into_iter().chain(purged);
         self.wal()
             .compact(&self.0.store, facts, self.0.write_format.format())
+    }
+}
+
+impl WeakJournal {
+    /// `None` once the log is closed.
+    pub(crate) fn upgrade(&self) -> Option<Journal> {
+        self.0.upgrade().map(Journal)
     }
 }
 

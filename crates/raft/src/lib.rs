@@ -28,7 +28,8 @@
 //! | installation of the leader's snapshot | the snapshot | `machine.rs`, `install_snapshot` |
 //! | opening the log | the file, which is written again: it may have been in the page cache only | `wal.rs`, `open` |
 //!
-//! The commit index alone is written when the log is idle. Without it a manager learns the index from the next leader.
+//! The commit index is written with the next records, or alone when the log is idle. Without it
+//! a manager learns the index from the next leader.
 #![forbid(unsafe_code)]
 
 mod backup;

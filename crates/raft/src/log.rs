@@ -4,9 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::{Event, Refusal, Transaction};
+use control::{Event, Refusal, State, Transaction};
 use formats::{EncodeError, Format, Unknown};
 use model::Id;
+use openraft::EntryPayload;
 use openraft::error::{Fatal, ForwardToLeader};
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::WeakSender;
@@ -18,6 +19,7 @@ use crate::durable::Durable;
 use crate::elections::LEASE;
 use crate::events::{Committed, StateEvent, StateEvents};
 use crate::host::Host;
+use crate::journal::WeakJournal;
 use crate::leadership::Leadership;
 use crate::network::{self, PendingRequest};
 use crate::proposals::{self, Proposal};
@@ -54,6 +56,7 @@ pub struct Log {
     pub(crate) is_transferring: watch::Sender<bool>,
     pub(crate) contacts: network::Contacts,
     pub(crate) durable: Durable,
+    pub(crate) journal: WeakJournal,
     pub(crate) write_format: WriteFormat,
     /// Closes when the files are closed.
     pub(crate) files: watch::Receiver<()>,
@@ -256,6 +259,25 @@ impl Log {
     #[must_use]
     pub fn state(&self) -> watch::Receiver<Committed> {
         self.state.clone()
+    }
+
+    /// This manager's state after all entries of its log, also those that it does not know to be committed. `None` if the
+    /// log is closed or cannot be read.
+    pub(crate) fn tentative_state(&self) -> Option<State> {
+        let Committed { index, mut state } = self.state.borrow().clone();
+        let entries = self
+            .journal
+            .upgrade()?
+            .entries(index + 1..u64::MAX, usize::MAX);
+        for entry in entries.ok()? {
+            if let EntryPayload::Normal(transactions) = entry.payload {
+                for transaction in transactions {
+                    // A refused transaction changes nothing.
+                    let _ = state.apply(transaction, entry.log_id.index);
+                }
+            }
+        }
+        Some(state)
     }
 
     /// The events of the state from now on. Call this before reading the state itself.

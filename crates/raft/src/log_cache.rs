@@ -14,7 +14,7 @@ pub(crate) struct LogCache {
     /// Index of the next entry.
     pub(crate) next: u64,
     pub(crate) vote: Option<Vote>,
-    /// Written when the log is idle: if it is lost, the next leader sends it again.
+    /// Written with the next records, or when the log is idle: if it is lost, the next leader sends it again.
     pub(crate) committed: Option<LogId>,
     /// The last entry that was purged because a snapshot has it.
     pub(crate) purged: Option<LogId>,

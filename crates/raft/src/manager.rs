@@ -94,6 +94,12 @@ impl Manager {
         self.log.state().borrow().state.clone()
     }
 
+    /// This manager's state after all entries of its log. Without a quorum it has the last changes, which
+    /// [`state`](Self::state) may lack, but also changes that may never be committed. `None` if the log cannot be read.
+    pub fn tentative_state(&self) -> Option<State> {
+        self.log.tentative_state()
+    }
+
     /// The state with everything that any manager acknowledged before the call.
     ///
     /// # Errors

@@ -111,6 +111,7 @@ impl Log {
             id,
             clock: Clock::new(&*host),
             host,
+            journal: journal.downgrade(),
             rekey: rekey::start(&raft, journal, snapshots),
             raft,
             transport,

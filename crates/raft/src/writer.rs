@@ -120,6 +120,10 @@ async fn run(
         let progress = durable.clone();
         let begin = Instant::now();
         let written = journal.run(move |it| {
+            // A busy log is never idle, and the commit index costs no fsync here.
+            if let Some(last) = batches.last_mut() {
+                it.add_committed(last, progress.next());
+            }
             it.write(&batches)?;
             // In the writing thread, without a detour through the runtime: followers and clients wait for it.
             for (next, done) in rest {

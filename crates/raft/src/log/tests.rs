@@ -247,6 +247,22 @@ async fn the_log_survives_a_restart_of_all_managers() {
 }
 
 #[tokio::test]
+async fn a_manager_that_restarts_without_a_quorum_knows_the_last_changes() {
+    let cluster = Cluster::of(2).await;
+    let leader = cluster.leader().await;
+    for number in [7, 8] {
+        add(&leader, number).await.unwrap();
+    }
+    for id in 1..=2 {
+        cluster.close(id).await;
+    }
+    let alone = cluster.open(leader.id).await.unwrap();
+    assert!(secrets(&alone).contains(&Id::new(7)));
+    let tentative = alone.tentative_state().unwrap();
+    assert!(tentative.get::<control::Secret>(Id::new(8)).is_some());
+}
+
+#[tokio::test]
 async fn acknowledged_transactions_survive_a_kill() {
     let cluster = Cluster::of(1).await;
     add(&cluster.leader().await, 7).await.unwrap();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::{AccessRole, Token, TokenSecret, TokenSpec};
 use control::command::{self, NewToken};
-use control::{ApiToken, TokenRole};
+use control::{ApiToken, State, Time, TokenRole};
 use node::host::random;
 
 use super::timestamp;
@@ -66,23 +66,27 @@ pub(crate) async fn remove(agent: &ThisNode, name: &str) -> Result<Token, Refusa
 pub(crate) async fn check(agent: &ThisNode, secret: &TokenSecret) -> Result<Token, Refusal> {
     let manager = agent.manager()?;
     manager.latest().await?;
-    find(&manager, secret).ok_or(Refusal::Token(INVALID))
+    find(&manager.state(), manager.now(), secret).ok_or(Refusal::Token(INVALID))
 }
 
 /// Checks a token without a quorum. Other managers may have revoked it, so it permits no changes.
+///
+/// The end of the log counts although it is not known to be committed. A revocation there may have been acknowledged, and a
+/// client has the secret of a new token only if its creation was.
 pub(crate) fn check_alone(agent: &ThisNode, secret: &TokenSecret) -> Option<Token> {
-    let token = find(&agent.manager().ok()?, secret)?;
+    let manager = agent.manager().ok()?;
+    let token = find(&manager.tentative_state()?, manager.now(), secret)?;
     Some(Token {
         role: token.role.min(AccessRole::Read),
         ..token
     })
 }
 
-fn find(manager: &raft::Manager, secret: &TokenSecret) -> Option<Token> {
-    let (state, hash) = (manager.state(), hash(secret));
+fn find(state: &State, now: Time, secret: &TokenSecret) -> Option<Token> {
+    let hash = hash(secret);
     // The time of a comparison of hashes says nothing about a secret.
     let found = state.all::<ApiToken>().find(|it| it.hash == hash);
-    let valid = found.filter(|it| !it.has_expired(manager.now()));
+    let valid = found.filter(|token| !token.has_expired(now));
     valid.map(|it| wire(it))
 }
 
