@@ -1,11 +1,13 @@
-//! Cron expressions in a time zone, and the next time of one.
+//! Cron expressions in a time zone, fixed intervals, and the next time of each.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use model::{DurationSyntax, parse_duration};
 use serde::{Deserialize, Serialize};
 
 use crate::time::Time;
@@ -13,12 +15,15 @@ use crate::time::Time;
 const MAX_LENGTH: usize = 512;
 /// The difference between the clocks of managers that does not count as a step.
 const SKEW: Duration = Duration::from_secs(10);
+/// The intervals that `@every` takes.
+const INTERVALS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_hours(366 * 24);
 
 /// A schedule, and how far it has been followed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// A cron expression, or [`Self::MANUAL`].
+    /// A cron expression or `@every INTERVAL`, either of which may follow `CRON_TZ=ZONE`; or [`Self::MANUAL`].
     pub expression: String,
+    /// The time zone, unless the expression names one.
     pub zone: String,
     /// The next due time. It stays in the past while its run has to wait.
     pub next: Option<Time>,
@@ -30,13 +35,20 @@ pub struct Schedule {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSchedule {
     #[error(
-        "invalid schedule ({0}): give minute, hour, day, month and weekday as in `30 2 * * *`, `@daily` or `manual`"
+        "invalid schedule ({0}): give minute, hour, day, month and weekday as in `30 2 * * *`, `@daily`, `@every 90m` or `manual`"
     )]
     Expression(String),
     #[error("unknown time zone `{0}`: give a name such as Europe/Berlin")]
     Zone(String),
     #[error("the schedule `{0}` never matches: use `manual` for runs on request only")]
     Never(String),
+}
+
+/// The meaning of an expression.
+enum Times {
+    Cron(Box<Cron>),
+    /// The multiples of this interval since 1970, so that no manager has to know a first time.
+    Every(Duration),
 }
 
 impl Schedule {
@@ -56,7 +68,7 @@ impl Schedule {
         };
         schedule.time_zone()?;
         if schedule.expression != Self::MANUAL {
-            schedule.cron()?;
+            schedule.times()?;
             schedule.next = Some(
                 schedule
                     .after(now)
@@ -64,6 +76,22 @@ impl Schedule {
             );
         }
         Ok(schedule)
+    }
+
+    /// The time zone in effect.
+    #[must_use]
+    pub fn zone_name(&self) -> &str {
+        split_zone(&self.expression).0.unwrap_or(&self.zone)
+    }
+
+    /// Whether an expression names its time zone.
+    pub(crate) fn has_zone(expression: &str) -> bool {
+        split_zone(expression).0.is_some()
+    }
+
+    /// Whether a leader of 0.10.0 would find no next time for an expression, and so end the schedule.
+    pub(crate) fn needs_format_10(expression: &str) -> bool {
+        Self::has_zone(expression) || interval(expression.trim()).is_some()
     }
 
     /// Becomes another schedule. An equal one keeps the time that is due.
@@ -95,22 +123,35 @@ impl Schedule {
     }
 
     fn after(&self, time: Time) -> Option<Time> {
+        let cron = match self.times().ok()? {
+            Times::Cron(cron) => cron,
+            Times::Every(interval) => {
+                let passed = time.0.checked_rem(interval.as_secs() * 1000)?;
+                return Some(Time(time.0 - passed).after(interval));
+            }
+        };
         let start = Timestamp::from_second((time.0 / 1000).try_into().ok()?).ok()?;
-        let next = self
-            .cron()
-            .ok()?
+        let next = cron
             .find_next_occurrence(&start.to_zoned_datetime(self.time_zone().ok()?), false)
             .ok()?;
         next.timestamp().as_millisecond().try_into().ok().map(Time)
     }
 
-    fn cron(&self) -> Result<Cron, BadSchedule> {
+    fn times(&self) -> Result<Times, BadSchedule> {
         if self.expression.len() > MAX_LENGTH {
             return Err(BadSchedule::Expression(format!(
                 "it has more than {MAX_LENGTH} bytes"
             )));
         }
-        let fields = Vec::from_iter(self.expression.split_whitespace().rev());
+        let (_, expression) = split_zone(&self.expression);
+        if let Some(text) = interval(expression) {
+            let parsed = parse_duration(text, DurationSyntax::Compose).ok();
+            let usable = parsed.filter(|time| INTERVALS.contains(time) && time.subsec_nanos() == 0);
+            return usable.map(Times::Every).ok_or_else(|| {
+                BadSchedule::Expression("`@every` needs whole seconds from 1s to 366d".to_owned())
+            });
+        }
+        let fields = Vec::from_iter(expression.split_whitespace().rev());
         let step = |field: &str| field.rsplit_once('/')?.1.parse::<u32>().ok();
         if fields
             .iter()
@@ -136,13 +177,33 @@ impl Schedule {
             .fixed_time_rule(FixedTimeRule::NoWildcard);
         parser
             .build()
-            .parse(&self.expression)
+            .parse(expression)
+            .map(|cron| Times::Cron(Box::new(cron)))
             .map_err(|it| BadSchedule::Expression(it.to_string()))
     }
 
     fn time_zone(&self) -> Result<TimeZone, BadSchedule> {
-        TimeZone::get(&self.zone).map_err(|_| BadSchedule::Zone(self.zone.clone()))
+        let name = self.zone_name();
+        TimeZone::get(name).map_err(|_| BadSchedule::Zone(name.to_owned()))
     }
+}
+
+/// The zone of a leading `CRON_TZ=ZONE` or `TZ=ZONE`, and the rest of the expression.
+fn split_zone(expression: &str) -> (Option<&str>, &str) {
+    let expression = expression.trim();
+    let named = expression
+        .strip_prefix("CRON_TZ=")
+        .or_else(|| expression.strip_prefix("TZ="));
+    let Some(named) = named else {
+        return (None, expression);
+    };
+    let (zone, rest) = named.split_once(char::is_whitespace).unwrap_or((named, ""));
+    (Some(zone), rest.trim_start())
+}
+
+/// The text after `@every`.
+fn interval(expression: &str) -> Option<&str> {
+    expression.strip_prefix("@every").map(str::trim_start)
 }
 
 #[cfg(test)]
@@ -188,6 +249,43 @@ mod tests {
     }
 
     #[test]
+    fn the_forms_of_swarm_cronjob_have_their_times() {
+        for (text, zone, [first, second]) in [
+            ("0/10 * * * * *", "UTC", ["01T12:00:10", "01T12:00:20"]),
+            ("0 0 3 * * MON-FRI", "UTC", ["04T03:00", "05T03:00"]),
+            ("0 0 3 ? * *", "UTC", ["02T03:00", "03T03:00"]),
+            ("@midnight", "UTC", ["02T00:00", "03T00:00"]),
+            ("@every 90m", "UTC", ["01T13:30", "01T15:00"]),
+            ("@every 1m30s", "UTC", ["01T12:01:30", "01T12:03"]),
+            (
+                "CRON_TZ=Asia/Tokyo 0 0 3 * * *",
+                "Asia/Tokyo",
+                ["01T18:00", "02T18:00"],
+            ),
+            (
+                "TZ=Asia/Tokyo  @daily",
+                "Asia/Tokyo",
+                ["01T15:00", "02T15:00"],
+            ),
+            (
+                "TZ=Asia/Tokyo @every 1d",
+                "Asia/Tokyo",
+                ["02T00:00", "03T00:00"],
+            ),
+        ] {
+            let [first, second] = [first, second].map(|time| at(&format!("2027-01-{time}Z")));
+            let mut schedule = Schedule::new(text, Some("UTC"), at("2027-01-01T12:00Z")).unwrap();
+            assert_eq!(
+                (schedule.zone_name(), schedule.next),
+                (zone, Some(first)),
+                "{text}"
+            );
+            assert!(schedule.take_due(first), "{text}");
+            assert_eq!(schedule.next, Some(second), "{text}");
+        }
+    }
+
+    #[test]
     fn bad_schedules_are_refused() {
         let refusal = |text, zone| Schedule::new(text, zone, at("2027-01-01T12:00Z")).unwrap_err();
         assert!(matches!(refusal("0 0 30 2 *", None), BadSchedule::Never(_)));
@@ -195,8 +293,18 @@ mod tests {
             refusal("@daily", Some("../passwd")),
             BadSchedule::Zone(_)
         ));
+        assert!(matches!(
+            refusal("TZ=Mars/Olympus @daily", None),
+            BadSchedule::Zone(_)
+        ));
         for text in [
             "",
+            "CRON_TZ=UTC",
+            "@every",
+            "@every 0",
+            "@every 1500ms",
+            "@every 367d",
+            "@every day",
             "* * * *",
             "61 * * * *",
             "*/0 * * * *",

@@ -90,6 +90,16 @@ pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
             ));
         }
     }
+    if has(ServiceSpec::TIME_ZONE)
+        && spec
+            .any_label(ServiceSpec::SCHEDULE)
+            .is_some_and(Schedule::has_zone)
+    {
+        all.push(format!(
+            "the label {} of {name} has no effect: its schedule names a time zone",
+            ServiceSpec::TIME_ZONE
+        ));
+    }
     if let Some(reason) = backups::own_dump_obstacle(spec).filter(|_| has(backups::COMMAND)) {
         all.push(format!(
             "only the files of {name} are backed up, and {} is not used: {reason}",
@@ -118,12 +128,15 @@ pub fn rebalance(draft: &mut Draft, names: &[String]) -> Result<RebalancePlan, C
 /// Enables backups, or changes their settings. Those in another repository stop counting.
 ///
 /// # Errors
-/// When a secret is missing.
+/// When a secret is missing, or the schedule needs a later format.
 pub fn enable_backups(
     draft: &mut Draft,
     settings: BackupSettings,
     schedule: Schedule,
 ) -> Result<(), CommandError> {
+    if Schedule::needs_format_10(&schedule.expression) && !draft.has_format_10() {
+        return Err(UpkeepRefusal::ScheduleDuringUpgrade.into());
+    }
     for id in settings.secrets() {
         draft.existing::<Secret>(id)?;
     }

@@ -35,7 +35,7 @@ pub(super) fn schedule(job: &Service) -> Option<JobSchedule> {
     };
     Some(JobSchedule {
         expression: runs.schedule.expression.clone(),
-        time_zone: runs.schedule.zone.clone(),
+        time_zone: runs.schedule.zone_name().to_owned(),
         next: runs
             .schedule
             .next

@@ -21,7 +21,7 @@ pub(super) struct Settings {
     /// Maximum concurrent tasks of a job [default: all]
     #[arg(long, value_name = "NUMBER")]
     pub(super) max_concurrent: Option<u64>,
-    /// Run as a job at these times: a cron expression such as '30 2 * * *', or manual for `service run` only
+    /// Run as a job at these times: a cron expression such as '30 2 * * *', '@every 90m', or manual for `service run` only
     #[arg(long, value_name = "CRON")]
     schedule: Option<String>,
     /// Time zone of the schedule, such as Europe/Berlin [default: UTC]

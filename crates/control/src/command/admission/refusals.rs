@@ -11,6 +11,7 @@ use crate::command::finding::{Code, Finding};
 use crate::command::labels::prefixed_restrictions;
 use crate::command::volume::{common_data, new_obstacles, rivals};
 use crate::object::{LeftTies, Service, Slot, Volume, stack_of};
+use crate::schedule::Schedule;
 use crate::state::State;
 use crate::volumes::claim::{self, ScopeLabel, data_mounts, is_single, mounts};
 use crate::volumes::ties::{binds, follows_reports, holding};
@@ -51,7 +52,7 @@ pub(super) fn after_change(before: &State, after: &State, proposal: &Proposal) -
     Code::NoNode.each(new_obstacles(before, after, &proposal.spec))
 }
 
-/// Nodes of the release before would ignore these settings, and open a port or a route.
+/// Nodes of the release before would ignore these settings, and so open a port or a route, or end a schedule.
 fn unfinished_upgrade(state: &State, spec: &ServiceSpec) -> Option<Finding> {
     let has_address = spec
         .endpoint
@@ -62,9 +63,14 @@ fn unfinished_upgrade(state: &State, spec: &ServiceSpec) -> Option<Finding> {
         .task
         .network_provider()
         .map(|_| "the network of another service");
+    let schedule = spec
+        .any_label(ServiceSpec::SCHEDULE)
+        .filter(|expression| Schedule::needs_format_10(expression))
+        .map(|_| "a schedule with `@every` or a time zone in it");
     let setting = has_address
         .then_some("a port on one address")
         .or(shared)
+        .or(schedule)
         .filter(|_| !state.has_format_10())?;
     Some(Code::UnfinishedUpgrade.with(format!(
         "service {} has {setting}, which needs release 0.11.0 on all nodes: finish `netctl cluster upgrade`",

@@ -191,7 +191,7 @@ const SCHEDULING: &[Label] = &[
     Label {
         name: ServiceSpec::SCHEDULE,
         place: Place::Either,
-        values: "a cron expression, `@daily` and the like, `manual`",
+        values: "a cron expression, `@daily` and the like, `@every 90m`, `manual`",
         effect: "Runs a job at these times, and never at a deploy.",
         page: "applications/jobs.md",
     },

@@ -65,7 +65,7 @@ fn spec(
         change_password: false,
         credentials_secret: settings.credentials.and_then(secret),
         schedule: Some(schedule.expression.clone()),
-        time_zone: Some(schedule.zone.clone()),
+        time_zone: Some(schedule.zone_name().to_owned()),
         keep_last,
         keep_daily,
         keep_weekly,
