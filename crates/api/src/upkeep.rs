@@ -8,6 +8,10 @@ use crate::Timestamp;
 pub const SCHEDULE_LABEL: &str = model::spec::ServiceSpec::SCHEDULE;
 /// The label with its time zone.
 pub const TIME_ZONE_LABEL: &str = model::spec::ServiceSpec::TIME_ZONE;
+/// The label with the time limit of a job's runs.
+pub const RUN_TIMEOUT_LABEL: &str = model::spec::ServiceSpec::RUN_TIMEOUT;
+/// The start of the error of a task that managers have stopped for that limit.
+pub const RUN_TIMED_OUT: &str = model::spec::ServiceSpec::RUN_TIMED_OUT;
 
 /// The schedule of a job, and its runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -45,6 +45,8 @@ pub struct Leader {
     rebalancer: Rebalancer,
     /// The next runs of jobs.
     runs: Timers,
+    /// The deadlines of runs with a time limit.
+    run_deadlines: Timers,
     /// The next backups, by the identifier of the cluster or a volume.
     backups: Timers,
     /// The times at which releases count as settled, by the identifiers of their histories.
@@ -72,6 +74,7 @@ impl Leader {
             reaper: Reaper::default(),
             rebalancer: Rebalancer::default(),
             runs: Timers::default(),
+            run_deadlines: Timers::default(),
             backups: Timers::default(),
             releases: Timers::default(),
             has_migrated: false,
@@ -190,6 +193,7 @@ impl Leader {
         self.rebalancer.decide(&mut draft);
         self.ownership.decide(&mut draft);
         self.restarts.decide(&mut draft);
+        crate::run_timeout::decide(&mut draft, &mut self.run_deadlines);
         self.updater.decide(&mut draft);
         self.allocator.decide(&mut draft);
         self.scheduler.decide(&mut draft);
@@ -215,6 +219,7 @@ impl Leader {
             self.reaper.due(),
             self.rebalancer.due(),
             self.runs.due(),
+            self.run_deadlines.due(),
             self.backups.due(),
             self.releases.due(),
         ];

@@ -46,6 +46,7 @@ mod restart;
 mod restrictions;
 mod rewind;
 mod roles;
+mod run_timeout;
 mod runs;
 mod saved_specs;
 mod schedule;

@@ -10,6 +10,7 @@ use crate::draft::Draft;
 use crate::endings::ends_now;
 use crate::object::{Kind, Node, NodeContainers, NodeState, Service, Slot, Task, TaskState};
 use crate::releases::clear_history;
+use crate::run_timeout;
 use crate::time::Time;
 use crate::volumes::is_only_trace;
 
@@ -147,7 +148,14 @@ fn cut_history(draft: &mut Draft, service: Id, slot: Slot) {
     // Rejected tasks have no output, and a deploy of a missing image makes many.
     let failed = tasks.iter().rev();
     let failed = failed.filter(|task| task.status.state == TaskState::Failed);
-    let failed = BTreeSet::from_iter(failed.take(limit.saturating_sub(1)).map(|task| task.id));
+    let mut kept = BTreeSet::from_iter(failed.take(limit.saturating_sub(1)).map(|task| task.id));
+    // Otherwise each restart would defer the deadline of a job.
+    if let Some(job) = draft.get::<Service>(service) {
+        let first = tasks
+            .iter()
+            .find(|task| run_timeout::counts_from(job, task));
+        kept.extend(first.map(|task| task.id));
+    }
     // The restart delay of a prepared task counts from the end of the one before it.
     if tasks.pop().is_some_and(|it| it.desired == TaskState::Ready) {
         tasks.pop();
@@ -160,7 +168,7 @@ fn cut_history(draft: &mut Draft, service: Id, slot: Slot) {
         .partition(|task| task.status.state == TaskState::Orphaned);
     let surplus = surplus.saturating_sub(lost.len());
     let oldest = tasks.iter().take(surplus);
-    let oldest = oldest.filter(|task| !failed.contains(&task.id));
+    let oldest = oldest.filter(|task| !kept.contains(&task.id));
     for task in lost.iter().chain(oldest) {
         draft.remove::<Task>(task.id);
     }

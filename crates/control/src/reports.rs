@@ -75,13 +75,15 @@ impl Reports {
 
 /// Whether a report has a later state, or another text for the same.
 fn is_newer(reported: &TaskStatus, known: &TaskStatus) -> bool {
-    let about = |it: &TaskStatus| (it.message.clone(), it.error.clone(), it.exit, it.pid);
-    reported.state > known.state || reported.state == known.state && about(reported) != about(known)
+    let about = |status: &TaskStatus| (status.message.clone(), status.exit, status.pid);
+    let has_other_error = || reported.error != known.error && !known.has_timed_out();
+    reported.state > known.state
+        || reported.state == known.state && (about(reported) != about(known) || has_other_error())
 }
 
 fn merged(known: &TaskStatus, reported: &TaskStatus, now: Time) -> TaskStatus {
     let began = (reported.state == TaskState::Running).then_some(now);
-    TaskStatus {
+    let mut status = TaskStatus {
         since: if reported.state == known.state {
             known.since
         } else {
@@ -91,7 +93,15 @@ fn merged(known: &TaskStatus, reported: &TaskStatus, now: Time) -> TaskStatus {
         unnamed_volumes: Vec::new(),
         directories: Vec::new(),
         ..reported.clone()
+    };
+    // The node knows only that it was told to stop the task.
+    if known.has_timed_out() {
+        status.error.clone_from(&known.error);
+        if status.state.has_ended() {
+            status.state = status.state.max(TaskState::Failed);
+        }
     }
+    status
 }
 
 #[cfg(test)]

@@ -104,6 +104,9 @@ impl Restarts {
 
 /// Whether a task is replaced when it ends. `slot` has all tasks of its slot.
 pub(crate) fn is_followed(service: &Service, task: &Task, slot: &[Arc<Task>]) -> bool {
+    if task.status.has_timed_out() {
+        return false;
+    }
     if task.status.message == crate::object::TaskStatus::IMPORTING {
         return true;
     }

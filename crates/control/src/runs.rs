@@ -124,6 +124,8 @@ fn result(draft: &Draft, job: &Service) -> Option<EndedRun> {
             .all(|it| it.status.state != TaskState::Complete || it.desired != TaskState::Complete)
     });
     let failed = failed.and_then(|slot| slot.iter().max_by_key(|it| it.age()));
+    let timed_out = tasks.iter().find(|task| task.status.has_timed_out());
+    let failed = timed_out.or(failed);
     let nodes = job
         .spec
         .mode
@@ -139,6 +141,7 @@ fn result(draft: &Draft, job: &Service) -> Option<EndedRun> {
     });
     let left_out = Vec::from_iter(left_out.map(|it| draft.node_name(it.id))).join(", ");
     let error = match (failed, failed.and_then(|it| lost_node(it))) {
+        (Some(task), _) if task.status.has_timed_out() => task.status.error.clone(),
         (Some(task), _) if task.status.has_ended_by_itself() && !task.status.error.is_empty() => {
             task.status.failure()
         }

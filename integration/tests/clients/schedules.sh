@@ -29,6 +29,10 @@ netctl service run night_job >/dev/null
 sed -i 's/, labels: .*]//' compose.yaml
 refuses 'would run at once' netctl stack deploy night
 
+netctl service create --on-host --name hung --schedule manual --run-timeout 300ms sleep 600 >&2
+refuses 'exceeded its time limit of 300ms' netctl service run hung
+netctl service rm hung >/dev/null
+
 netctl service create --name tick --schedule '* * * * * *' --image web:1 --mount type=bind,src="$PWD",dst=/lab \
     sh -c 'echo start >>/lab/ticks; sleep 1.5; echo end >>/lab/ticks' >&2
 eventually prints 'start end start end*' paste -sd ' ' ticks

@@ -62,7 +62,7 @@ const SERVICE_HEADINGS: [(&str, &str); 13] = [
     ("Placement", "constraint placement-pref replicas-max-per-node"),
     ("Health and restarts", "health-* no-healthcheck restart-*"),
     ("Updates and rollbacks", "update-* rollback-*"),
-    ("Jobs", "schedule timezone max-concurrent"),
+    ("Jobs", "schedule timezone run-timeout max-concurrent"),
     ("Resources", "limit-* reserve-* generic-resource gpus cpu* memory-* shm-size ulimit oom-score-adj blkio-* device-read-* device-write-*"),
     ("Security", "read-only cap-* privileged security-opt"),
     ("Devices and kernel", "device device-cgroup-rule sysctl pid ipc uts cgroupns"),

@@ -48,6 +48,11 @@ pub(crate) fn duration(text: &str) -> Result<Duration, DurationError> {
     parse_duration(text, DurationSyntax::Words)
 }
 
+/// A time span as the user has written it, for a label.
+pub(crate) fn checked_duration(text: &str) -> Result<String, DurationError> {
+    duration(text).map(|_| text.to_owned())
+}
+
 /// A time span in milliseconds.
 pub(crate) fn millis(text: &str) -> Result<u64, String> {
     let time = duration(text).map_err(|error| error.to_string())?;

@@ -7,7 +7,8 @@ use api::Timestamp;
 use api::cluster::{Mode, RestartCondition, Service, Task};
 
 use super::state::{
-    behind, has_failed, held_back, is_job, is_paused, left_out, shortfall, update_state,
+    behind, has_failed, has_timed_out, held_back, is_job, is_paused, left_out, shortfall,
+    update_state,
 };
 use super::{Convergence, Goal, Status};
 
@@ -69,6 +70,13 @@ impl Counters {
         let is_scale = self.goal == Goal::Scale;
         let is_replacing = is_replacing || is_leaving && !(is_scale && is_paused(service));
         let is_ready = done >= wanted && !is_replacing && !self.is_stopping(service, tasks, now);
+        let timed_out = own().find(|task| has_timed_out(service, task));
+        let timed_out = timed_out.map(|task| {
+            format!(
+                "{}: {}; see `netctl service logs {name}`",
+                task.name, task.error
+            )
+        });
         let held = held_back(service, tasks);
         let was_held = std::mem::replace(&mut self.was_held, held.is_some());
 
@@ -88,6 +96,7 @@ impl Counters {
         let failure = failure
             .or_else(|| paused(service).filter(|_| !is_scale))
             .or(held.filter(|_| was_held))
+            .or(timed_out)
             .or_else(|| self.has_lost_slot(service))
             .or_else(|| self.keeps_failing(name, wanted, error.as_deref()))
             .or_else(|| self.ended_for_good(service, newest, now));

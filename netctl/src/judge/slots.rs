@@ -10,8 +10,8 @@ use api::Timestamp;
 use api::cluster::{Mode, RestartCondition, Service, Task};
 
 use super::state::{
-    describe, has_crashed, has_ended, has_failed, held_back, is_current, is_job, is_paused,
-    is_wanted, left_out, shortfall, update_state,
+    describe, has_crashed, has_ended, has_failed, has_timed_out, held_back, is_current, is_job,
+    is_paused, is_wanted, left_out, shortfall, update_state,
 };
 use super::{Convergence, Status};
 
@@ -235,6 +235,9 @@ impl Slots {
                 // Without a task history, a crash leaves only a successor.
                 let last = self.last.insert(slot[0].name.clone(), slot[0].id.clone());
                 crashes.extend(last.filter(|id| slot.iter().all(|it| it.id != *id)));
+            }
+            if has_timed_out(service, slot[0]) && !self.ended.contains(&slot[0].id) {
+                return Some(format!("{name} has exceeded its time limit"));
             }
             if most == 1 && has_crashed(service, slot[0]) {
                 return Some(format!("{name} has failed"));

@@ -83,6 +83,13 @@ pub(super) fn has_failed(task: &Task) -> bool {
     matches!(task.state.as_str(), "failed" | "rejected")
 }
 
+/// Whether managers have stopped a task of a job's present run for its time limit. No other task follows it.
+pub(super) fn has_timed_out(service: &Service, task: &Task) -> bool {
+    task.service == service.name
+        && is_current(service, task)
+        && task.error.starts_with(api::RUN_TIMED_OUT)
+}
+
 pub(crate) fn has_ended(task: &Task) -> bool {
     matches!(
         task.state.as_str(),

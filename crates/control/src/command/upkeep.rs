@@ -8,11 +8,19 @@ use crate::backups::{self, Subject};
 use crate::draft::Draft;
 use crate::object::{BackupSettings, Backups, Cluster, Secret, Service};
 use crate::rebalancer::{self, RebalancePlan};
+use crate::run_timeout;
 use crate::schedule::Schedule;
 use crate::state::State;
 use crate::volumes::claim::{data_mounts, named_mounts};
 
 pub(super) fn check_labels(spec: &ServiceSpec) -> Result<(), UpkeepRefusal> {
+    let limit = run_timeout::stated(spec).map_err(|_| {
+        let text = spec.any_label(ServiceSpec::RUN_TIMEOUT);
+        UpkeepRefusal::Timeout(text.unwrap_or_default().to_owned())
+    })?;
+    if limit.is_some() && !spec.mode.is_job() {
+        return Err(UpkeepRefusal::TimeoutWithoutJob);
+    }
     let of_mounts =
         named_mounts(&spec.task).filter_map(|mount| mount.labels.get(backups::SCHEDULE));
     for expression in of_mounts

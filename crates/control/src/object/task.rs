@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use model::Id;
-use model::spec::TaskSpec;
+use model::spec::{ServiceSpec, TaskSpec};
 use serde::{Deserialize, Serialize};
 
 use super::{Endpoint, Meta};
@@ -169,6 +169,11 @@ impl TaskStatus {
             self.state,
             TaskState::Complete | TaskState::Failed | TaskState::Rejected
         )
+    }
+
+    /// Whether managers have stopped the task, because its job's run has exceeded the time limit.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.error.starts_with(ServiceSpec::RUN_TIMED_OUT)
     }
 
     /// The error, with the output of the last health check or the signal that has ended the task.

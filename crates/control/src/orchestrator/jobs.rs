@@ -22,6 +22,9 @@ pub(super) fn decide_replicated(
     outdated.for_each(|task| end_run(draft, task));
     let tasks = tasks.into_iter();
     let tasks: Vec<_> = tasks.filter(|it| is_current(service, it)).collect();
+    if tasks.iter().any(|task| task.status.has_timed_out()) {
+        return;
+    }
     let slots = tasks.chunk_by(|one, next| one.slot == next.slot);
     let slots: Vec<_> = slots.filter(|slot| is_filled(service, slot)).collect();
     let under_way = slots

@@ -43,6 +43,10 @@ impl ServiceSpec {
     pub const SCHEDULE: &str = "netd.schedule";
     /// The label with the time zone of that expression.
     pub const TIME_ZONE: &str = "netd.timezone";
+    /// The label with the time limit of a job's runs.
+    pub const RUN_TIMEOUT: &str = "netd.run-timeout";
+    /// The start of the error of a task that managers have stopped for that limit.
+    pub const RUN_TIMED_OUT: &str = "the run has exceeded its time limit";
 
     /// The value of a label of the service, else of its containers: Compose files have both kinds.
     #[must_use]

@@ -6,7 +6,7 @@ use api::cluster::{
 };
 use api::parse_size;
 
-use crate::args::value::{millis, nano_cpus, pids};
+use crate::args::value::{checked_duration, millis, nano_cpus, pids};
 
 const ALGORITHMS: [&str; 12] = [
     "rr", "wrr", "lc", "wlc", "lblc", "lblcr", "dh", "sh", "sed", "nq", "mh", "p2c",
@@ -27,6 +27,9 @@ pub(super) struct Settings {
     /// Time zone of the schedule, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     timezone: Option<String>,
+    /// Time after which a job's run is stopped and counts as failed; 0 is no limit [default: 0]
+    #[arg(long, value_name = "TIME", value_parser = checked_duration)]
+    run_timeout: Option<String>,
     /// Hostname of tasks, such as {{.Node.Hostname}}
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
@@ -195,6 +198,7 @@ impl Settings {
         for (label, value) in [
             (api::SCHEDULE_LABEL, self.schedule),
             (api::TIME_ZONE_LABEL, self.timezone),
+            (api::RUN_TIMEOUT_LABEL, self.run_timeout),
         ] {
             spec.labels.extend(value.map(|it| (label.to_owned(), it)));
         }

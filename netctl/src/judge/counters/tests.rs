@@ -138,6 +138,20 @@ fn a_global_job_with_a_task_that_has_failed_for_good_has_failed() {
     assert!(status.failure().unwrap().contains("not started again"));
 }
 
+#[test]
+fn a_job_fails_with_its_time_limit_whatever_its_restart_policy() {
+    let mut job = service(0, None);
+    (job.spec.mode, job.spec.task.restart.condition) = (Mode::GlobalJob, RestartCondition::Any);
+    let mut stopped = task("running", api::RUN_TIMED_OUT);
+    stopped.iteration = job.iteration;
+    let tasks = [stopped];
+    assert!(look(&job, &tasks).failure().unwrap().contains("time limit"));
+    let in_stack = Judge::of_stack(None, START).observe(&job, &tasks, START);
+    assert!(in_stack.failure().unwrap().contains("time limit"));
+    job.iteration += 1;
+    assert_eq!(look(&job, &tasks).failure(), None);
+}
+
 fn service(running: u64, update: Option<&str>) -> Service {
     let example = Service {
         schedule: None,

@@ -11,6 +11,7 @@ use crate::command::finding::{Code, Finding};
 use crate::command::labels::prefixed_restrictions;
 use crate::command::volume::{common_data, new_obstacles, rivals};
 use crate::object::{LeftTies, Service, Slot, Volume, stack_of};
+use crate::run_timeout;
 use crate::schedule::Schedule;
 use crate::state::State;
 use crate::volumes::claim::{self, ScopeLabel, data_mounts, is_single, mounts};
@@ -52,7 +53,7 @@ pub(super) fn after_change(before: &State, after: &State, proposal: &Proposal) -
     Code::NoNode.each(new_obstacles(before, after, &proposal.spec))
 }
 
-/// Nodes of the release before would ignore these settings, and so open a port or a route, or end a schedule.
+/// Nodes of the release before would ignore these settings, and so open a port or a route, end a schedule, or let a run go on.
 fn unfinished_upgrade(state: &State, spec: &ServiceSpec) -> Option<Finding> {
     let has_address = spec
         .endpoint
@@ -67,10 +68,12 @@ fn unfinished_upgrade(state: &State, spec: &ServiceSpec) -> Option<Finding> {
         .any_label(ServiceSpec::SCHEDULE)
         .filter(|expression| Schedule::needs_format_10(expression))
         .map(|_| "a schedule with `@every` or a time zone in it");
+    let limit = run_timeout::stated(spec).ok().flatten();
     let setting = has_address
         .then_some("a port on one address")
         .or(shared)
         .or(schedule)
+        .or(limit.map(|_| "a time limit"))
         .filter(|_| !state.has_format_10())?;
     Some(Code::UnfinishedUpgrade.with(format!(
         "service {} has {setting}, which needs release 0.11.0 on all nodes: finish `netctl cluster upgrade`",

@@ -7,6 +7,10 @@ use model::ServiceName;
 pub enum UpkeepRefusal {
     #[error("only a job can have a schedule: use the mode replicated-job or global-job")]
     NoJob,
+    #[error("only a job can have a time limit: use the mode replicated-job or global-job")]
+    TimeoutWithoutJob,
+    #[error("the time limit `{0}` is no duration: give one such as 30m, or 0 for no limit")]
+    Timeout(String),
     #[error(
         "service {0} has no schedule: only a scheduled job runs on request; to start its tasks again, use `netctl service restart {0}`"
     )]

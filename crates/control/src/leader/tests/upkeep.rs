@@ -3,7 +3,7 @@
 use model::spec::{Availability, Mode};
 
 use super::*;
-use crate::object::{Cluster, Service};
+use crate::object::{Cluster, Service, Slot};
 
 const SINGLE: Mode = Mode::ReplicatedJob {
     concurrent: 1,
@@ -120,6 +120,106 @@ fn run_outlives_new_constraints_and_holds_up_the_job_that_replaces_its_own() {
 }
 
 #[test]
+fn a_hung_run_fails_at_its_time_limit_and_the_schedule_goes_on() {
+    for mode in [SINGLE, Mode::GlobalJob] {
+        let mut lab = Lab::new(1);
+        let mut spec = limited(mode, "10s");
+        spec.labels
+            .insert(ServiceSpec::SCHEDULE.to_owned(), "@every 1m".to_owned());
+        spec.task.restart.max_attempts = 3;
+        let job = create_after_upgrade(&mut lab, spec);
+        // The first time is due after 20 s.
+        lab.pass(Duration::from_secs(29));
+        assert!(lab.running(job)[0].is_wanted());
+        lab.leader = Leader::new(&lab.state);
+        lab.pass(Duration::from_secs(2));
+        let runs = lab.state.get::<Service>(job).unwrap().runs.clone().unwrap();
+        assert_eq!(
+            runs.last.unwrap().error,
+            "the run has exceeded its time limit of 10s"
+        );
+        let states = lab.state.tasks_of(job).map(|task| task.status.state);
+        assert!(states.eq([TaskState::Failed]));
+        lab.pass(Duration::from_secs(55));
+        assert_eq!(lab.running(job)[0].iteration, 2);
+    }
+}
+
+#[test]
+fn neither_restarts_nor_further_slots_nor_waiting_prolong_a_run() {
+    let (concurrent, total) = (1, 3);
+    for constraint in ["node.hostname!=none", "node.hostname==none"] {
+        let mut lab = Lab::new(1);
+        let mut spec = limited(Mode::ReplicatedJob { concurrent, total }, "1m");
+        spec.task
+            .placement
+            .constraints
+            .push(constraint.parse().unwrap());
+        let job = create_after_upgrade(&mut lab, spec);
+        for second in 1..=70 {
+            lab.pass(MINUTE / 60);
+            for task in lab.running(job) {
+                end(&mut lab, &task, TaskState::Failed);
+            }
+            let goes_on = lab.state.tasks_of(job).any(|task| task.is_wanted());
+            assert_eq!(goes_on, second <= 60, "{constraint} after {second} s");
+        }
+        let last = lab
+            .state
+            .tasks_of(job)
+            .max_by_key(|task| task.age())
+            .unwrap();
+        assert!(last.status.has_timed_out(), "{:?}", last.status);
+        assert_eq!(
+            (last.slot, last.status.state),
+            (Slot::Number(1), TaskState::Failed)
+        );
+    }
+}
+
+#[test]
+fn a_global_job_without_a_schedule_gives_a_later_node_its_whole_time() {
+    let mut lab = Lab::new(2);
+    let set = |lab: &mut Lab, availability| {
+        lab.command(|draft| {
+            draft.change(Id::new(2), |node: &mut Node| {
+                node.spec.availability = availability
+            });
+        });
+    };
+    set(&mut lab, Availability::Pause);
+    create_after_upgrade(&mut lab, limited(Mode::GlobalJob, "10s"));
+    lab.pass(MINUTE / 4);
+    set(&mut lab, Availability::Active);
+    lab.pass(MINUTE / 10);
+    assert_eq!(loads(&lab), [0, 1, 0]);
+    lab.pass(MINUTE / 10);
+    assert_eq!(loads(&lab), [0; 3]);
+}
+
+#[test]
+fn bad_time_limits_and_settings_that_an_older_leader_ignores_are_refused() {
+    let mut every = limited(SINGLE, "0");
+    every
+        .labels
+        .insert(ServiceSpec::SCHEDULE.to_owned(), "@every 1m".to_owned());
+    for (spec, format, refusal) in [
+        (limited(SINGLE, "soon"), 10, "is no duration"),
+        (limited(Mode::Global, "1m"), 10, "only a job"),
+        (limited(SINGLE, "1m"), 9, "needs release 0.11.0"),
+        (every, 9, "needs release 0.11.0"),
+    ] {
+        let mut lab = Lab::new(1);
+        if format == 10 {
+            lab.command(|draft| draft.raise(formats::Format::NEWEST));
+        }
+        let mut draft = Draft::new(&lab.state, lab.time, 1);
+        let error = command::create_service(&mut draft, spec).unwrap_err();
+        assert!(error.to_string().contains(refusal), "{error}");
+    }
+}
+
+#[test]
 fn restored_cluster_repeats_no_run() {
     let mut lab = Lab::new(1);
     let job = every_minute(&mut lab, SINGLE);
@@ -199,6 +299,19 @@ fn every_minute(lab: &mut Lab, mode: Mode) -> Id {
     spec.mode = mode;
     spec.labels
         .insert(ServiceSpec::SCHEDULE.to_owned(), "* * * * *".to_owned());
+    lab.command(|draft| command::create_service(draft, spec).unwrap())
+}
+
+fn limited(mode: Mode, limit: &str) -> ServiceSpec {
+    let mut spec = spec("job", 1);
+    spec.mode = mode;
+    spec.labels
+        .insert(ServiceSpec::RUN_TIMEOUT.to_owned(), limit.to_owned());
+    spec
+}
+
+fn create_after_upgrade(lab: &mut Lab, spec: ServiceSpec) -> Id {
+    lab.command(|draft| draft.raise(formats::Format::NEWEST));
     lab.command(|draft| command::create_service(draft, spec).unwrap())
 }
 

@@ -203,6 +203,13 @@ const SCHEDULING: &[Label] = &[
         page: "applications/jobs.md",
     },
     Label {
+        name: ServiceSpec::RUN_TIMEOUT,
+        place: Place::Either,
+        values: "a duration, such as `30m`; `0` (default) for no limit",
+        effect: "Stops a job's run that takes longer. The run counts as failed.",
+        page: "applications/jobs.md",
+    },
+    Label {
         name: "netd.rebalance",
         place: Place::Either,
         values: "`true` (default), `false`",
