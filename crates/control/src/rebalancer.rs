@@ -14,7 +14,7 @@ use model::{Id, PublishMode};
 use crate::draft::Draft;
 use crate::new_tasks::{NewTasks, takes_task};
 use crate::object::{Node, Rebalance, Service, Task, TaskMove, TaskState};
-use crate::replacement::is_outdated;
+use crate::replacement::{is_outdated, stops_first};
 use crate::scheduler::plan_moves;
 use crate::state::State;
 use crate::time::Time;
@@ -37,8 +37,14 @@ pub struct RebalancePlan {
 /// The reason why the tasks of a service stay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unmovable {
-    #[error("it is no service with several replicas")]
+    #[error("it is a global service or a job, or has no replicas")]
     Mode,
+    #[error(
+        "its only replica updates stop-first; to let two tasks run at once, use `--update-order start-first`"
+    )]
+    StopFirst,
+    #[error("its only replica shares a network namespace with another service")]
+    SharedNetwork,
     #[error("it has the label netd.rebalance=false")]
     Label,
     #[error("its tasks have volumes or directories of their nodes")]
@@ -114,12 +120,16 @@ pub(crate) fn begin(
 fn unmovable(state: &State, service: &Service) -> Option<Unmovable> {
     let spec = &service.spec;
     let Mode::Replicated {
-        replicas: replicas @ 2..,
+        replicas: replicas @ 1..,
     } = spec.mode
     else {
         return Some(Unmovable::Mode);
     };
     let wanted = || state.tasks_of(service.id).filter(|it| it.is_wanted());
+    let has_guest = |task: &Task| {
+        let mut beside = task.node.into_iter().flat_map(|node| state.tasks_on(node));
+        beside.any(|other| other.network_of == Some(task.id) && other.is_wanted())
+    };
     if spec.any_label(LABEL) == Some("false") {
         Some(Unmovable::Label)
     } else if data_mounts(&spec.task).next().is_some()
@@ -136,6 +146,10 @@ fn unmovable(state: &State, service: &Service) -> Option<Unmovable> {
         .any(|it| it.mode == PublishMode::Host)
     {
         Some(Unmovable::HostPorts)
+    } else if replicas == 1 && stops_first(service) {
+        Some(Unmovable::StopFirst)
+    } else if replicas == 1 && wanted().any(|task| task.network_of.is_some() || has_guest(task)) {
+        Some(Unmovable::SharedNetwork)
     } else {
         let is_steady = service.moves().is_empty()
             && service.update.as_ref().is_none_or(|it| it.ended.is_some())

@@ -56,7 +56,7 @@ runs web 3
 netctl node update --availability active n2 n3 >/dev/null
 prints 'n2 n3' sorted netctl service rebalance --dry-run --format '{{.To}}'
 prints 'n1 n1 n1' sorted running web '{{.Node}}'
-refuses 'several replicas' netctl service rebalance single
+refuses 'updates stop-first' netctl service rebalance single
 netctl service rebalance >&2
 eventually prints 'n1 n2 n3' sorted running web '{{.Node}}'
 prints '' netctl service rebalance -q

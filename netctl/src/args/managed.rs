@@ -314,8 +314,8 @@ pub(crate) enum ServiceVerb {
     },
     /// Spread tasks evenly over the nodes, with the fewest moves
     ///
-    /// Each task stops after its successor has started. Services stay as they are if they have one replica, volumes,
-    /// ports in host mode or the label netd.rebalance=false, or are being updated.
+    /// Each task stops after its successor has started. Services stay as they are if they have volumes, ports in host
+    /// mode, the label netd.rebalance=false or one replica that updates stop-first, or are being updated.
     Rebalance {
         /// Names, IDs or ID prefixes [default: all services]
         #[arg(value_name = "SERVICE", value_parser = NonEmptyStringValueParser::new())]

@@ -2,6 +2,8 @@
 
 use api::{JobResult, JobSchedule, PlannedMove, RebalanceReport, RebalanceRequest};
 use control::{Draft, EndedRun, Service, Task, TaskMove, Unmovable, command, trouble};
+use model::Id;
+use model::spec::Mode;
 use node::host::now;
 
 use super::{service, task, timestamp};
@@ -55,8 +57,14 @@ pub(crate) async fn rebalance(
     let state = manager.latest().await?;
     let begin = |draft: &mut Draft| {
         let mut plan = command::rebalance(draft, &request.services)?;
+        // Most services of a small cluster are single replicas, whose reasons would bury the plan.
+        let is_notable = |id: Id, reason: Unmovable| {
+            let mode = draft.get::<Service>(id).map(|service| service.spec.mode);
+            let is_single = mode == Some(Mode::Replicated { replicas: 1 });
+            reason != Unmovable::Mode && (!is_single || reason == Unmovable::Busy)
+        };
         plan.skipped
-            .retain(|_, it| *it != Unmovable::Mode || !request.services.is_empty());
+            .retain(|id, reason| !request.services.is_empty() || is_notable(*id, *reason));
         let name = |id| Some(draft.get::<Service>(id)?.spec.name.to_string());
         let describe = |it: &TaskMove| {
             let task = draft.get::<Task>(it.task)?;

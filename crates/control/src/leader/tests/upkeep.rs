@@ -1,6 +1,6 @@
 //! Scheduled jobs and rebalancing.
 
-use model::spec::{Availability, Mode};
+use model::spec::{Availability, Mode, UpdateOrder};
 
 use super::*;
 use crate::object::{Cluster, Service, Slot};
@@ -247,6 +247,28 @@ fn the_fewest_tasks_move_and_none_stops_before_its_successor_runs() {
         );
     }
     assert_eq!(loads(&lab), [4, 4, 4]);
+}
+
+#[test]
+fn single_replicas_move_only_if_they_update_start_first() {
+    let (mut lab, services) = piled_up(&[1; 6]);
+    let plan = lab.command(|draft| command::rebalance(draft, &[]).unwrap());
+    assert!(plan.moves.is_empty());
+    assert_eq!(plan.skipped[&services[0]], crate::Unmovable::StopFirst);
+    for id in &services {
+        lab.command(|draft| {
+            draft.change(*id, |service: &mut Service| {
+                service.spec.update.order = UpdateOrder::StartFirst
+            });
+        });
+    }
+    let plan = lab.command(|draft| command::rebalance(draft, &[]).unwrap());
+    assert_eq!(plan.moves.len(), 2);
+    for _ in 0..100 {
+        lab.step();
+        assert!(services.iter().all(|id| !lab.running(*id).is_empty()));
+    }
+    assert_eq!(loads(&lab), [2, 2, 2]);
 }
 
 #[test]
