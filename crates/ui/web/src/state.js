@@ -5,6 +5,8 @@ import { useEffect, useState } from "./html.js";
 
 /** Milliseconds between two attempts to connect. */
 const RETRY = 1000;
+/** Milliseconds between two drawings of a screen whose data is unchanged. */
+const TICK = 5000;
 /** Lines of a log that the page keeps. */
 const MAX_LINES = 1000;
 
@@ -18,6 +20,7 @@ export function useView(view, onRefused) {
   const [state, setState] = useState({ key, parts: /** @type {Parts} */ ({}) });
   const [lost, setLost] = useState("");
   const isVisible = useVisibility();
+  useTick(isVisible);
   useEffect(() => {
     let control = new AbortController();
     let isOpen = isVisible;
@@ -55,6 +58,16 @@ function apply(parts, { name, value, error }) {
     return { ...parts, logs: { value: lines.slice(-MAX_LINES) } };
   }
   return { ...parts, [name]: error ? { ...parts[/** @type {keyof Parts} */ (name)], error } : { value } };
+}
+
+/** Draws the screen again as time passes: ages and the day of a time change without a new part. @param {boolean} isVisible */
+function useTick(isVisible) {
+  const [, setTime] = useState(0);
+  useEffect(() => {
+    if (!isVisible) return;
+    const timer = setInterval(() => setTime(Date.now()), TICK);
+    return () => clearInterval(timer);
+  }, [isVisible]);
 }
 
 function useVisibility() {

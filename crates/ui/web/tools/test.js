@@ -279,6 +279,24 @@ await step("volumes without a backup are named, and a scheduled job runs on requ
   await shows("Volumes without a backup: data");
 });
 
+await step("ages advance while nothing changes", async () => {
+  const quiet = await open(browser, await server.link());
+  await shows(/^Live$/, undefined, quiet);
+  // A real backup would take many seconds, so the page reads its time into the server's answer.
+  await quiet.addInitScript((time) => {
+    const parse = JSON.parse;
+    JSON.parse = (text) => parse(text, (key, value) => (key === "Items" ? [{ ...value[0], Last: time }] : value));
+  }, new Date().toISOString());
+  await quiet.clock.install();
+  await go(quiet, "upkeep");
+  await quiet.reload();
+  await shows("0 minutes ago", "Backups", quiet);
+  await quiet.clock.setSystemTime(Date.now() + 3.5 * 3_600_000);
+  await quiet.clock.runFor(5000);
+  await shows("3 hours ago", "Backups", quiet);
+  await quiet.close();
+});
+
 await step("a lost node, a lost quorum and a restart of netd each have their state", async () => {
   await lose("n3");
   await shows("Node n3 is down", "Problems");

@@ -1,6 +1,6 @@
 // Small components that all screens use.
 
-import { clock, count } from "../format.js";
+import { ago, clock, count } from "../format.js";
 import { html, useState } from "../html.js";
 import { link } from "../route.js";
 
@@ -57,6 +57,9 @@ export const Facts = ({ rows }) =>
 
 /** @param {{time: string}} props */
 export const Time = ({ time }) => html`<time datetime=${time} title=${time}>${clock(time)}</time>`;
+
+/** @param {{time: string}} props */
+export const Age = ({ time }) => html`<time datetime=${time} title=${time}>${ago(time)}</time>`;
 
 /** @param {{name: string}} props */
 export const ServiceLink = ({ name }) => html`<a href=${link("service", { service: name })}>${name}</a>`;

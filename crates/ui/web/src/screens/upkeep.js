@@ -1,16 +1,28 @@
 // Backups and scheduled jobs.
 
-import { ago, bytes, command } from "../format.js";
+import { bytes, command } from "../format.js";
 import { html } from "../html.js";
 import { Action, NEEDS_OPERATE } from "../parts/action.js";
-import { Await, Badge, Card, Empty, Facts, NodeLink, ServiceLink, Table, Time, Warnings } from "../parts/basics.js";
+import {
+  Age,
+  Await,
+  Badge,
+  Card,
+  Empty,
+  Facts,
+  NodeLink,
+  ServiceLink,
+  Table,
+  Time,
+  Warnings,
+} from "../parts/basics.js";
 import { Replicas } from "./services.js";
 
 /** @type {import("../parts/basics.js").Column<BackupItem>[]} */
 const BACKUPS = [
   ["Volume", (it) => it.Name, "name"],
   ["State", (it) => html`<${Badge} text=${it.State} />`],
-  ["Last backup", (it) => (it.Last ? html`<span title=${it.Last}>${ago(it.Last)}</span>` : "–")],
+  ["Last backup", (it) => (it.Last ? html`<${Age} time=${it.Last} />` : "–")],
   ["Node", (it) => html`<${NodeLink} name=${it.Node} />`, "wide"],
   ["Size", (it) => it.Last && bytes(it.Bytes), "number wide"],
   ["Pause", (it) => it.Last && `${it.PauseMs} ms`, "number wide"],
