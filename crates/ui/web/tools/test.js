@@ -136,6 +136,36 @@ await step("a service has its tasks, usage, shares and log, and foreign text sta
   assert.equal(await page.locator("main img, main script").count(), 0);
 });
 
+await step("a log follows again after a look at older lines", async () => {
+  await create("chatty", "seq 200; while sleep 0.2; do echo line $((++count)); done", "--detach");
+  await go(page, "service?service=chatty");
+  await shows(/ line \d+$/, "Logs");
+  const [log, again] = [page.getByRole("log"), page.getByRole("button", { name: "Follow again" })];
+  for (const readsOlder of [true, false]) {
+    if (readsOlder) {
+      await page.getByRole("button", { name: "Older lines" }).click();
+      await shows(/chatty.1 1$/, "Logs");
+    }
+    // A new line may come before the page has noticed the scrolling.
+    await eventually(async () => {
+      const top = await log.evaluate(async (box) => {
+        box.scrollTo(0, 0);
+        await new Promise(requestAnimationFrame);
+        return box.scrollTop;
+      });
+      assert.equal(top, 0);
+    });
+    await again.click();
+    await again.waitFor({ state: "detached" });
+    const last = await log.locator("div").last().innerText();
+    await eventually(async () => {
+      assert.notEqual(await log.locator("div").last().innerText(), last);
+      assert.ok(await log.evaluate((box) => box.scrollHeight - box.scrollTop - box.clientHeight < 2));
+    });
+  }
+  await netctl("service", "rm", "chatty");
+});
+
 await step("an edge has its figures, policy and trace", async () => {
   await go(page, "traffic");
   await page.getByRole("button", { name: "client to web, port 8080" }).press("Enter");

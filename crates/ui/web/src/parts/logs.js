@@ -17,14 +17,14 @@ export function Logs({ part, view }) {
   const [filter, setFilter] = useState("");
   const box = useRef(/** @type {HTMLDivElement | null} */ (null));
   // It follows the end until the reader scrolls up.
-  const follows = useRef(true);
+  const [follows, setFollows] = useState(true);
+  // The number of the request for older lines whose answer is awaited.
+  const awaited = useRef(0);
   useLayoutEffect(() => {
-    if (follows.current) box.current?.scrollTo(0, box.current.scrollHeight);
+    if (follows) box.current?.scrollTo(0, box.current.scrollHeight);
   });
   /** @param {{currentTarget: HTMLDivElement}} event */
-  const scroll = ({ currentTarget: it }) => {
-    follows.current = it.scrollHeight - it.scrollTop - it.clientHeight < 24;
-  };
+  const scroll = ({ currentTarget: log }) => setFollows(log.scrollHeight - log.scrollTop - log.clientHeight < 24);
   /** @param {{currentTarget: HTMLInputElement}} event */
   const type = (event) => setFilter(event.currentTarget.value.toLowerCase());
   /** @param {LogEvent[]} all */
@@ -39,11 +39,20 @@ export function Logs({ part, view }) {
   const fail = (error) => setOlder({ tail: 0, error: explain(error) });
   const goBack = () => {
     const tail = Math.min(MAX_TAIL, (older?.tail || FIRST_TAIL / 4) * 4);
-    pastLog({ ...source, tail: String(tail) }).then((value) => setOlder({ tail, value }), fail);
+    const request = ++awaited.current;
+    pastLog({ ...source, tail: String(tail) }).then(
+      (value) => request === awaited.current && setOlder({ tail, value }),
+      (error) => request === awaited.current && fail(error),
+    );
+  };
+  const follow = () => {
+    awaited.current++;
+    setOlder(null);
+    setFollows(true);
   };
   const download = () => pastLog(source).then((all) => save(`${source.task || source.service}.log`, all), fail);
   const tools = html`<div class="buttons">
-    ${older && html`<button onClick=${() => setOlder(null)}>Follow again</button>`}
+    ${(older || !follows) && html`<button onClick=${follow}>Follow again</button>`}
     <button disabled=${older?.tail === MAX_TAIL} onClick=${goBack}>Older lines</button>
     <button onClick=${download}>Download</button>
     <input type="search" aria-label="Filter the log" placeholder="Filter" onInput=${type} />
