@@ -9,6 +9,17 @@ import { daemon, faults, go, json, killTask, launch, lose, netctl, open, serve, 
 
 const HOSTILE = `<img src=x onerror="alert(1)"></code><script>alert(2)</script>`;
 const REMOTE = `https://${process.argv[2]}:9443/`;
+const ROUTES = [
+  "now",
+  "services",
+  "service?service=web",
+  "nodes",
+  "node?node=n1",
+  "traffic",
+  "history",
+  "upkeep",
+  "stack?stack=shop",
+];
 
 const [server, browser] = [serve(), await launch()];
 const link = await server.link();
@@ -44,7 +55,9 @@ const shows = (text, region, on = page) =>
 
 /** The first cells of the table's rows. @param {number} count @param {string} [region] */
 async function rows(count, region) {
-  const all = (region ? page.getByRole("region", { name: region, exact: true }) : page).locator("tbody tr:not(.group)");
+  const all = (region ? page.getByRole("region", { name: region, exact: true }) : page).locator(
+    "tbody tr:not(.group, .note)",
+  );
   const cells = await all.evaluateAll((all) => all.map((row) => [...row.children].map((it) => it.textContent?.trim())));
   return cells.map((it) => it.slice(0, count).join(" ")).sort();
 }
@@ -349,19 +362,28 @@ await step("a lost node, a lost quorum and a restart of netd each have their sta
   await shows("node n3 is down");
 });
 
+await step("at 1280 pixels each table fits, and the note of a node is in view", async () => {
+  await page.setViewportSize({ width: 1280, height: 720 });
+  for (const route of ROUTES) {
+    await go(page, route);
+    await page.locator("[aria-busy]").first().waitFor({ state: "detached" });
+    const hidden = await page
+      .locator(".scroll:has(table)")
+      .evaluateAll((boxes) => boxes.filter((box) => box.scrollWidth > box.clientWidth).length);
+    assert.equal(hidden, 0, route);
+  }
+  await go(page, "nodes");
+  await eventually(async () => {
+    const [{ Message }] = await json("node", "inspect", "n3");
+    assert.ok(Message);
+    const box = await page.getByRole("cell", { name: Message, exact: true }).first().boundingBox({ timeout: 1000 });
+    assert.ok(box && box.x + box.width <= 1280);
+  });
+});
+
 await step("a phone has no sideways scrolling", async () => {
   await page.setViewportSize({ width: 360, height: 740 });
-  for (const route of [
-    "now",
-    "services",
-    "service?service=web",
-    "nodes",
-    "node?node=n1",
-    "traffic",
-    "history",
-    "upkeep",
-    "stack?stack=shop",
-  ]) {
+  for (const route of ROUTES) {
     await go(page, route);
     await page.locator("[aria-busy]").first().waitFor({ state: "detached" });
     await eventually(async () =>

@@ -105,16 +105,18 @@ export function usePaged(rows) {
 }
 
 /**
- * A column has a title, the cell of a row, and classes: `number`, `text` for sentences, `wide` to leave it out on a phone.
+ * A column has a title, the cell of a row, and classes: `number`, `name` to break anywhere, `phrase` to break at spaces,
+ * `text` for sentences, `wide` to leave it out on a phone.
  * @template T
  * @typedef {[string, (row: T) => unknown, string?]} Column
  */
 
 /**
+ * A `note` has a line of its own below its row, for a table whose columns leave no room for sentences.
  * @template T
- * @param {{rows: T[], columns: Column<T>[], id: (row: T) => string, group?: (row: T) => string, groupLink?: (row: T) => string}} props
+ * @param {{rows: T[], columns: Column<T>[], id: (row: T) => string, note?: (row: T) => string, group?: (row: T) => string, groupLink?: (row: T) => string}} props
  */
-export function Table({ rows, columns, id, group, groupLink }) {
+export function Table({ rows, columns, id, note, group, groupLink }) {
   const [shown, more] = usePaged(rows);
   const body = shown.flatMap((row, index) => {
     const [title, before] = [group?.(row), shown[index - 1]];
@@ -122,7 +124,11 @@ export function Table({ rows, columns, id, group, groupLink }) {
     const href = groupLink?.(row);
     const heading = html`<tr key=${`group ${title}`} class="group"><th colspan=${columns.length} scope="colgroup">${href ? html`<a href=${href}>${title}</a>` : title}</th></tr>`;
     const cells = columns.map(([, cell, kind]) => html`<td class=${kind}>${cell(row)}</td>`);
-    return [...(starts ? [heading] : []), html`<tr key=${id(row)}>${cells}</tr>`];
+    const text = note?.(row);
+    const below = text
+      ? [html`<tr key=${`note ${id(row)}`} class="note"><td colspan=${columns.length}>${text}</td></tr>`]
+      : [];
+    return [...(starts ? [heading] : []), html`<tr key=${id(row)}>${cells}</tr>`, ...below];
   });
   return html`<div class="scroll"><table>
       <thead><tr>${columns.map(([title, , kind]) => html`<th class=${kind} scope="col">${title}</th>`)}</tr></thead>

@@ -22,12 +22,12 @@ export const reserved = (node) => `${counted(node.ReservedNanoCpus / 1e9, "CPU")
 /** @type {import("../parts/basics.js").Column<NodeSummary>[]} */
 const COLUMNS = [
   ["Node", (it) => html`<${NodeLink} name=${it.Name} />`, "name"],
-  ["State", (it) => html`<${NodeState} node=${it} />`],
-  ["Role", role],
+  ["State", (it) => html`<${NodeState} node=${it} />`, "phrase"],
+  ["Role", role, "phrase"],
   ["Tasks", (it) => it.Running, "number wide"],
-  ["Address", (it) => it.Address, "wide"],
-  ["Size", size, "wide"],
-  ["Reserved", reserved, "wide"],
+  ["Address", (it) => it.Address, "wide name"],
+  ["Size", size, "wide phrase"],
+  ["Reserved", reserved, "wide phrase"],
   ["Version", (it) => it.EngineVersion, "wide"],
 ];
 
@@ -46,8 +46,9 @@ export function Nodes({ parts, overview: { Nodes } }) {
     ...COLUMNS,
     ["CPU of tasks", (it) => use(it, "cpu", it.NanoCpus / 1e7), "wide"],
     ["Memory of tasks", (it) => use(it, "memory", it.MemoryBytes), "wide"],
-    ["Note", (it) => it.Message, "wide"],
   ];
+  /** @param {NodeSummary} node */
+  const note = (node) => node.Message;
   return html`<h1>Nodes <small>${counted(Nodes.length, "node")}</small></h1>
-    <div class="card"><${Table} rows=${Nodes} columns=${columns} id=${(/** @type {NodeSummary} */ it) => it.Name} /></div>`;
+    <div class="card"><${Table} rows=${Nodes} columns=${columns} note=${note} id=${(/** @type {NodeSummary} */ it) => it.Name} /></div>`;
 }
