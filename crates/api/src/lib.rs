@@ -15,6 +15,7 @@ pub mod ignore;
 #[macro_use]
 pub mod cluster;
 mod access;
+mod action;
 mod caller;
 mod catalog;
 mod changes;
@@ -59,6 +60,7 @@ mod vip;
 mod volume;
 
 pub use access::*;
+pub use action::OperatorAction;
 pub use archive::{Archive, archive, read_archive};
 pub use backup::*;
 pub use build::{BuildEvent, BuildLimits, BuildSpec};

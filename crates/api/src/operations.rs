@@ -43,7 +43,8 @@ pub use crate::cluster::{
 };
 pub use crate::{
     Accepted, AddressSpec, AddressUpdate, Block, BlockSpec, BuildEvent, BuildSpec, Denial, Denials,
-    FloatingAddress, Host, NodeAudit, PolicyRule, PolicySuggestion, TrafficMap, TrafficRow,
+    FloatingAddress, Host, NodeAudit, OperatorAction, PolicyRule, PolicySuggestion, TrafficMap,
+    TrafficRow,
 };
 pub use crate::{
     Acknowledged, Archive, Commit, Connecting, Container, ContainerSpec, ContainerUpdate,
@@ -226,6 +227,8 @@ macro_rules! operations {
         fn rebalance(json request: &'a RebalanceRequest) -> json RebalanceReport = POST "/rebalance" Slow;
         /// Gives a service its previous spec; with a version, only if the present spec is still that of this version.
         fn roll_back(path name: &'a str, option version: Option<u64>) -> json Accepted = POST "/services/{name}/rollback" Usual;
+        /// Returns the warnings or the refusal that an action would get, and changes nothing. The ID of the answer is empty.
+        fn plan_action(json action: &'a OperatorAction) -> json Accepted = POST "/action-plan" Usual;
         /// Logs of a service.
         fn service_logs(path name: &'a str, query query: &'a LogQuery) -> lines Feed<LogEvent> = GET "/services/{name}/logs" Usual;
         /// Names and IDs of the objects that services refer to: all, or those with these names and the ingress network.

@@ -8,7 +8,7 @@ use control::{Node, Service, State, stack_of};
 use crate::ThisNode;
 
 /// Operations with the method POST that change nothing that lasts, or only the bookkeeping of a command.
-const ROUTINE: [&str; 16] = [
+const ROUTINE: [&str; 17] = [
     "attach",
     "attach_container",
     "check_login",
@@ -18,6 +18,7 @@ const ROUTINE: [&str; 16] = [
     "image_digest",
     "migration_step",
     "node_backup",
+    "plan_action",
     "plan_service",
     "plan_stack",
     "send",

@@ -3,6 +3,7 @@
 //! Queries read the latest state committed by a quorum. Changes are only translated here into
 //! commands of `control`, which validates them.
 
+pub(crate) mod action;
 pub(crate) mod address;
 pub(crate) mod backup;
 pub(crate) mod block;

@@ -36,6 +36,7 @@ use crate::local::{
     resume as resume_container, show as container, signal as signal_container,
     start as start_container, stop as stop_container, wait as wait_for_container,
 };
+use crate::managed::action::plan as plan_action;
 use crate::managed::address::{
     create as create_address, list as addresses, move_to as move_address, remove as remove_address,
     update as update_address,

@@ -1,39 +1,16 @@
 //! The changes that the page can make: those of the role `operate`.
 
-use api::cluster::{Availability, Change, Scale};
-use api::{ClientError, NodeApi};
-use serde::Deserialize;
+use api::cluster::{Change, Scale};
+use api::{ClientError, NodeApi, OperatorAction};
 
 /// Attempts of a change that another one may overtake.
 const ATTEMPTS: usize = 5;
 
-#[derive(Debug, Deserialize)]
-#[serde(tag = "kind", rename_all = "lowercase", deny_unknown_fields)]
-pub(crate) enum Action {
-    Scale {
-        name: String,
-        replicas: u64,
-    },
-    Restart {
-        name: String,
-    },
-    Rollback {
-        name: String,
-    },
-    Run {
-        name: String,
-    },
-    StackRollback {
-        name: String,
-    },
-    Availability {
-        name: String,
-        availability: Availability,
-    },
-}
-
 /// Returns the warnings of the manager.
-pub(crate) async fn run(api: &dyn NodeApi, action: Action) -> Result<Vec<String>, ClientError> {
+pub(crate) async fn run(
+    api: &dyn NodeApi,
+    action: OperatorAction,
+) -> Result<Vec<String>, ClientError> {
     for _ in 1..ATTEMPTS {
         match attempt(api, &action).await {
             Err(error) if error.is_out_of_sequence() => {}
@@ -43,9 +20,9 @@ pub(crate) async fn run(api: &dyn NodeApi, action: Action) -> Result<Vec<String>
     attempt(api, &action).await
 }
 
-async fn attempt(api: &dyn NodeApi, action: &Action) -> Result<Vec<String>, ClientError> {
+async fn attempt(api: &dyn NodeApi, action: &OperatorAction) -> Result<Vec<String>, ClientError> {
     let accepted = match action {
-        Action::Scale { name, replicas } => {
+        OperatorAction::Scale { name, replicas } => {
             api.scale(
                 name,
                 &Scale {
@@ -55,14 +32,14 @@ async fn attempt(api: &dyn NodeApi, action: &Action) -> Result<Vec<String>, Clie
             )
             .await?
         }
-        Action::Rollback { name } => api.roll_back(name, None).await?,
-        Action::Run { name } => return api.run_job(name).await.map(|_| Vec::new()),
-        Action::StackRollback { name } => {
+        OperatorAction::Rollback { name } => api.roll_back(name, None).await?,
+        OperatorAction::Run { name } => return api.run_job(name).await.map(|_| Vec::new()),
+        OperatorAction::StackRollback { name } => {
             let report = api.roll_back_stack(name, None, false, None).await?;
             return Ok([report.failures, report.warnings].concat());
         }
-        Action::Restart { name } => api.restart_service(name).await?,
-        Action::Availability { name, availability } => {
+        OperatorAction::Restart { name } => api.restart_service(name).await?,
+        OperatorAction::Availability { name, availability } => {
             let node = api.node(name).await?;
             let (version, mut spec) = (node.version, node.spec);
             spec.availability = *availability;

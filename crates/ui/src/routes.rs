@@ -1,8 +1,8 @@
-//! The routes: `GET /api/view`, `/api/logs` and `/api/trace`, `POST /api/action` and `/api/login`, and the files.
+//! The routes: `GET /api/view`, `/api/logs` and `/api/trace`, `POST /api/plan`, `/api/action` and `/api/login`, and the files.
 
 use std::sync::Arc;
 
-use api::{AccessRole, ClientError, ErrorBody, TokenSecret, TraceQuestion};
+use api::{AccessRole, ClientError, ErrorBody, OperatorAction, TokenSecret, TraceQuestion};
 use axum::body::{Body, to_bytes};
 use axum::extract::{Query, Request};
 use axum::http::request::Parts;
@@ -91,6 +91,12 @@ async fn call(
                 Body::new(lines),
             )
                 .into_response())
+        }
+        (&Method::POST, "/api/plan") => {
+            session.require(AccessRole::Operate, "this action")?;
+            let action: OperatorAction = read(body).await?;
+            let planned = session.api.plan_action(&action).await?;
+            Ok(Json(planned.warnings).into_response())
         }
         (&Method::POST, "/api/action") => {
             session.require(AccessRole::Operate, "this action")?;

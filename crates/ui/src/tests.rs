@@ -16,7 +16,7 @@ use crate::{Codes, Session, files, router};
 async fn a_code_works_once_and_its_token_has_the_role() {
     let (routes, codes) = site(AccessRole::Read);
     let code = format!("{:?}", *codes.borrow());
-    let restart = r#"{"kind":"restart","name":"web"}"#;
+    let restart = r#"{"Restart":{"Name":"web"}}"#;
     assert_eq!(send(&routes, "/api/login", &[], r#""guess""#).await.0, 401);
     let (_, answer) = send(&routes, "/api/login", &[], &code).await;
     let bearer = format!(
@@ -38,6 +38,7 @@ async fn a_code_works_once_and_its_token_has_the_role() {
         ),
         ("/api/view?screen=now", &token, "", 502),
         ("/api/view?screen=keys", &token, "", 400),
+        ("/api/plan", &token, restart, 403),
         ("/api/action", &token, restart, 403),
         ("/netd/v1/cluster/tokens", &token, "", 404),
     ] {

@@ -32,7 +32,7 @@ pub(super) const RULES: Rules = rules! {
         container_logs container_size wait_for_container processes usage await_change;
     // `updates` limits the last three.
     Operate:
-        run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready apply_stack update_service update_node;
+        plan_action run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready apply_stack update_service update_node;
     // `process_table` runs ps(1) as root, and a plan shows the data of configs.
     Admin:
         watch send collect rotate_key await_tunnel_probe leave

@@ -29,6 +29,7 @@ fn example<T: DeserializeOwned>() -> T {
         r#"{"Place":{},"Repository":{},"Cluster":"","MaxPauseMs":1,"CommandTimeoutMs":1,"Step":{"Save":[]}}"#,
         r#"{"Key":"x","Secret":"x","Replicas":1}"#,
         r#"{"Registry":"x","Login":{"User":"x","Password":"x"}}"#,
+        r#"{"Restart":{"Name":"x"}}"#,
     ];
     let found = candidates
         .iter()
@@ -112,7 +113,7 @@ async fn each_role_has_its_operations_and_no_others() {
         cluster_trace history node_history node_metrics task_usage service_usage overview node_work task_container \
         volume_size list_cluster_volumes volume_owner check_volume stack_history container_logs container_size wait_for_container processes usage \
         node_usage backup_status list_backups await_change";
-    let changes = "volume_claims unmoved_volumes run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node";
+    let changes = "volume_claims unmoved_volumes plan_action run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node";
     for (grant, refused, passed) in [
         (Grant::Role(Discover), &[secrets, details][..], ""),
         (

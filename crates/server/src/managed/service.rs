@@ -172,12 +172,13 @@ pub(super) fn keep_login(wanted: &mut model::spec::ServiceSpec, now: &model::spe
 
 /// Whether an admission is committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Effect {
+pub(super) enum Effect {
     Plan,
     Commit { forces_data: bool },
 }
 
 const COMMIT: (Origin, Effect) = (Origin::Operator, Effect::Commit { forces_data: false });
+pub(super) const PLAN: (Origin, Effect) = (Origin::Operator, Effect::Plan);
 
 const fn origin(stated: &ServiceSpec) -> Origin {
     if stated.of_takeover {
@@ -188,7 +189,7 @@ const fn origin(stated: &ServiceSpec) -> Origin {
 }
 
 /// Has `control` admit a change, with what the nodes know about it.
-async fn submit(
+pub(super) async fn submit(
     agent: &ThisNode,
     state: &State,
     verb: Verb<'_>,
@@ -322,11 +323,14 @@ pub(crate) async fn restart(agent: &ThisNode, name: &str) -> Result<Accepted, Re
     let state = agent.manager()?.latest().await?;
     let found = state.find::<control::Service>(name)?;
     let mut accepted = submit(agent, &state, Verb::Restart(found.id), COMMIT).await?;
-    let container = found.spec.task.process.container.as_ref();
-    accepted
-        .warnings
-        .extend(container.and_then(|container| moved_tag(agent, &container.image)));
+    accepted.warnings.extend(restart_warning(agent, &found));
     Ok(accepted)
+}
+
+/// A warning if the new tasks of a restart keep an image that its tag has left.
+pub(super) fn restart_warning(agent: &Handle, service: &control::Service) -> Option<String> {
+    let container = service.spec.task.process.container.as_ref()?;
+    moved_tag(agent, &container.image)
 }
 
 pub(crate) async fn roll_back(

@@ -1,5 +1,6 @@
 //! Tests of the manager API against a real single-node cluster.
 
+mod action;
 mod growth;
 mod lists;
 mod stack;

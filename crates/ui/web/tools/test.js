@@ -62,17 +62,21 @@ async function rows(count, region) {
   return cells.map((it) => it.slice(0, count).join(" ")).sort();
 }
 
-/** Confirms an action by keyboard, and returns the command that its dialog has shown. @param {string} label @param {string} [replicas] */
+/**
+ * Confirms an action by keyboard, after its warning. Returns the command that its dialog has shown.
+ * @param {string} label
+ * @param {string} [replicas]
+ */
 async function act(label, replicas, on = page, warning = "") {
   await on.getByRole("button", { name: label, disabled: false }).press("Enter");
   const dialog = on.getByRole("dialog");
   if (replicas) await dialog.getByLabel("Replicas").fill(replicas);
   const command = await dialog.locator(".command").innerText();
-  await dialog.getByRole("button", { name: label }).press("Enter");
-  if (warning) {
-    await dialog.getByText(warning).waitFor();
-    await dialog.getByRole("button", { name: "Close" }).press("Enter");
-  }
+  const confirm = dialog.getByRole("button", { name: label, disabled: false });
+  await confirm.waitFor();
+  const findings = (await dialog.getByRole("alert").allInnerTexts()).join("\n");
+  assert.ok(findings.includes(warning) && !findings.includes("could not be checked"), findings);
+  await confirm.press("Enter");
   await dialog.waitFor({ state: "detached" });
   return command;
 }
@@ -221,11 +225,36 @@ await step("actions do what their commands say", async () => {
   await act("Activate");
 });
 
+await step("a finding comes before the confirmation", async () => {
+  const dialog = page.getByRole("dialog");
+  await go(page, "service?service=client");
+  const [before] = await json("service", "inspect", "client");
+  await page.getByRole("button", { name: "Scale" }).click();
+  await dialog.getByLabel("Replicas").fill("2");
+  await dialog.getByText("[forked-data]").waitFor();
+  assert.ok(await dialog.getByRole("button", { name: "Scale" }).isDisabled());
+  await dialog.getByLabel("Replicas").fill("0");
+  await dialog.getByRole("button", { name: "Scale", disabled: false }).waitFor();
+  assert.doesNotMatch(await dialog.innerText(), /forked-data/);
+  await dialog.getByRole("button", { name: "Cancel" }).click();
+  assert.deepEqual((await json("service", "inspect", "client"))[0].Spec, before.Spec);
+  assert.doesNotMatch(await netctl("events", "--service=client"), /scale|plan/);
+
+  await create("idle", "true", "--schedule=0 0 29 2 *");
+  await netctl("service", "scale", "--detach", "idle=0");
+  await go(page, "service?service=idle");
+  await page.getByRole("button", { name: "Run now" }).click();
+  await dialog.getByRole("alert").getByText("idle").waitFor();
+  assert.ok(await dialog.getByRole("button", { name: "Run now" }).isDisabled());
+  await dialog.getByRole("button", { name: "Cancel" }).click();
+  await netctl("service", "rm", "idle");
+});
+
 await step("each role has its rights and no more", async () => {
   const reader = await token("reader", "--role=read");
   const reading = await signIn(reader);
   await reading.getByRole("button", { name: "Scale", disabled: true }).waitFor();
-  const scale = { kind: "scale", name: "web", replicas: 0 };
+  const scale = { Scale: { Name: "web", Replicas: 0 } };
   assert.equal((await send("api/action", { authorization: `Bearer ${reader}` }, scale)).statusCode, 403);
   assert.equal((await send("api/action", {}, scale)).statusCode, 401);
   assert.equal((await send("", { host: "other.test" })).statusCode, 421);
@@ -350,7 +379,7 @@ await step("a lost node, a lost quorum and a restart of netd each have their sta
   await shows("Node n2 is down", "Problems");
   const view = await send("api/view?screen=nodes", late);
   view.destroy();
-  const restart = await send("api/action", late, { kind: "restart", name: "web" });
+  const restart = await send("api/action", late, { Restart: { Name: "web" } });
   assert.deepEqual([view.statusCode, restart.statusCode], [200, 403]);
   await daemon("kill", "n1");
   await shows("Not live:");

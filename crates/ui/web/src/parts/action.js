@@ -1,7 +1,8 @@
-// A button for a change. Its dialog says what will happen, and shows the same change as a command line.
+// A button for a change. Its dialog says what will happen, with the findings of the managers, and shows the same change as a
+// command line.
 
-import { call, explain } from "../api.js";
-import { html, useLayoutEffect, useRef, useState } from "../html.js";
+import { call, explain, Refusal } from "../api.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "../html.js";
 
 /**
  * @typedef {object} Props
@@ -14,6 +15,10 @@ import { html, useLayoutEffect, useRef, useState } from "../html.js";
  */
 
 export const NEEDS_OPERATE = "This needs the role operate";
+/** Milliseconds after a keystroke before a number is checked. */
+const TYPING = 150;
+/** The statuses of a refusal that the action itself would get. After another failure of its check, it may still succeed. */
+const REFUSED = [400, 403, 409];
 
 /** @param {Props} props */
 export function Action(props) {
@@ -31,12 +36,19 @@ function Dialog({ label, target, effect, replicas, plan, onClose }) {
   const [state, setState] = useState({ isBusy: false, isDone: false, message: "" });
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const { command, request } = plan(Number(number));
+  const isValid = replicas === undefined || /^\d+$/.test(number);
+  const check = useCheck(isValid ? request : null, replicas === undefined ? 0 : TYPING);
+  const canConfirm = check !== null && !check.refusal && !state.isBusy;
   /** @param {SubmitEvent} event */
   const submit = async (event) => {
     event.preventDefault();
+    if (!canConfirm) return;
     setState({ isBusy: true, isDone: false, message: "" });
     try {
-      const warnings = await call("action", request);
+      /** @type {string[]} */
+      const answer = await call("action", request);
+      // The cluster may have changed since the check.
+      const warnings = answer.filter((warning) => !check.warnings.includes(warning));
       if (warnings.length === 0) dialog.current?.close();
       setState({ isBusy: false, isDone: true, message: warnings.join("; ") });
     } catch (error) {
@@ -53,10 +65,44 @@ function Dialog({ label, target, effect, replicas, plan, onClose }) {
       html`<label>Replicas <input type="number" min="0" max="100000" step="1" required value=${number} onInput=${type} /></label>`
     }
     <pre class="command">${command}</pre>
+    ${isValid && !check && html`<p class="muted" aria-busy="true">Checking…</p>`}
+    ${check?.refusal && html`<p class="notice bad" role="alert">${check.refusal}</p>`}
+    ${check?.warnings.map((warning) => html`<p class="notice warn" role="alert">${warning}</p>`)}
     ${state.message && html`<p class="notice ${state.isDone ? "warn" : "bad"}" role="alert">${state.isDone && "Done, but "}${state.message}</p>`}
     <div class="buttons">
       <button type="button" onClick=${() => dialog.current?.close()}>${state.isDone ? "Close" : "Cancel"}</button>
-      ${!state.isDone && html`<button class="primary" disabled=${state.isBusy}>${label}</button>`}
+      ${!state.isDone && html`<button class="primary" disabled=${!canConfirm}>${label}</button>`}
     </div>
   </form></dialog>`;
+}
+
+/**
+ * The findings that this very request would get; `null` until the managers have answered.
+ * @param {object | null} request
+ * @param {number} delay in milliseconds
+ * @returns {{warnings: string[], refusal: string} | null}
+ */
+function useCheck(request, delay) {
+  const key = JSON.stringify(request);
+  const [answer, setAnswer] = useState({ key: "", warnings: /** @type {string[]} */ ([]), refusal: "" });
+  useEffect(() => {
+    if (request === null) return;
+    let isCurrent = true;
+    const ask = async () => {
+      const findings = await call("plan", request).then(
+        (warnings) => ({ warnings, refusal: "" }),
+        (error) =>
+          error instanceof Refusal && REFUSED.includes(error.status)
+            ? { warnings: [], refusal: error.message }
+            : { warnings: [`This change could not be checked: ${explain(error)}`], refusal: "" },
+      );
+      if (isCurrent) setAnswer({ key, ...findings });
+    };
+    const timer = setTimeout(ask, delay);
+    return () => {
+      isCurrent = false;
+      clearTimeout(timer);
+    };
+  }, [key]);
+  return answer.key === key ? answer : null;
 }

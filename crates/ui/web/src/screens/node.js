@@ -30,7 +30,7 @@ export function NodeScreen({ view, parts, overview, canOperate }) {
       : ["Activate", "active", "It takes tasks again. Those that run elsewhere stay there."];
   const plan = () => ({
     command: command("node", "update", "--availability", availability, node.Name),
-    request: { kind: "availability", name: node.Name, availability },
+    request: { Availability: { Name: node.Name, Availability: availability } },
   });
   const labels = Object.entries(node.Spec.Labels).map(([name, value]) => html`<code>${name}=${value}</code> `);
   const facts = [

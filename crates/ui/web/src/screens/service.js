@@ -69,13 +69,13 @@ function Actions({ summary: { Name: name, Mode, Desired, Schedule }, service, ca
   /** @param {number} replicas */
   const scale = (replicas) => ({
     command: command("service", "scale", "--keep-previous", `${name}=${replicas}`),
-    request: { kind: "scale", name, replicas },
+    request: { Scale: { Name: name, Replicas: replicas } },
   });
   const restart = () => ({
     command: command("service", "restart", name),
-    request: { kind: "restart", name },
+    request: { Restart: { Name: name } },
   });
-  const rollBack = () => ({ command: command("service", "rollback", name), request: { kind: "rollback", name } });
+  const rollBack = () => ({ command: command("service", "rollback", name), request: { Rollback: { Name: name } } });
   const changed = service?.PreviousSpec ? differences(service.PreviousSpec, service.Spec, "").map((it) => it[0]) : [];
   return html`<div class="buttons">
     ${Schedule && html`<${RunNow} name=${name} canOperate=${canOperate} />`}

@@ -20,7 +20,7 @@ export function StackScreen({ view, parts, overview, canOperate }) {
   const name = view.stack ?? "";
   const services = overview.Services.filter((it) => it.Stack === name);
   const rollback = parts.stack?.value?.Rollback;
-  const plan = () => ({ command: command("stack", "rollback", name), request: { kind: "stackrollback", name } });
+  const plan = () => ({ command: command("stack", "rollback", name), request: { StackRollback: { Name: name } } });
   const effect = [
     `It returns to release ${rollback?.Release}, by ${counted(rollback?.Changes.length ?? 0, "change")}. Volumes keep their data.`,
     ...(rollback?.Warnings ?? []),

@@ -68,7 +68,7 @@ function backups({ Spec, Next, Items, Warnings: warnings }) {
 
 /** @param {{name: string, canOperate: boolean}} props */
 export function RunNow({ name, canOperate }) {
-  const plan = () => ({ command: command("service", "run", name), request: { kind: "run", name } });
+  const plan = () => ({ command: command("service", "run", name), request: { Run: { Name: name } } });
   return html`<${Action} label="Run now" target=${name} plan=${plan} effect="One run starts. The schedule stays as it is."
     disabled=${canOperate ? undefined : NEEDS_OPERATE} />`;
 }
