@@ -64,6 +64,7 @@ pub use policy::{change_network_clients, network_warnings, orphaned_rules};
 pub use policy_paths::path_warnings;
 pub use port_rule::change_port_rule;
 pub use service::{remove_service, run_job};
+pub(crate) use stack::finish_rollback;
 pub use stack::{
     DeployStep, HoldRequest, StackMember, StackRemarks, StackRollback, VERSION_LABEL, check_hold,
     deploy_stack, hold_stack, is_changing_access, read_releases, release_stack,

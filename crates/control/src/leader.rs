@@ -201,7 +201,9 @@ impl Leader {
             self.allocator.give_own_ports(&mut draft, task);
         }
         crate::endings::decide(&mut draft);
-        releases::decide(&mut draft, &mut self.releases);
+        for stack in releases::decide(&mut draft, &mut self.releases) {
+            crate::command::finish_rollback(&mut draft, &stack);
+        }
         self.reaper.decide(&mut draft);
         ownership::grant(&mut draft);
         self.rest = parts::of(draft.finish()?);

@@ -22,7 +22,8 @@ const KEPT: usize = 10;
 const SETTLING: Duration = Duration::from_secs(5);
 
 /// Records the outcomes of the releases whose tasks have settled. The `timers` are by the identifiers of histories.
-pub(crate) fn decide(draft: &mut Draft, timers: &mut Timers) {
+/// Returns the stacks whose rollback has ended, and that no client holds.
+pub(crate) fn decide(draft: &mut Draft, timers: &mut Timers) -> Vec<String> {
     let mut histories = BTreeSet::from_iter(timers.expired(draft.time()));
     histories.extend(draft.changed(Kind::StackHistory));
     if !draft.tables.stacks.is_empty() {
@@ -30,6 +31,7 @@ pub(crate) fn decide(draft: &mut Draft, timers: &mut Timers) {
         let services = services.filter_map(|id| draft.get::<Service>(id));
         histories.extend(services.filter_map(|service| Some(history_of(draft, &service.spec)?.id)));
     }
+    let mut rolled_back = Vec::new();
     for id in histories {
         let verdict = draft
             .get::<StackHistory>(id)
@@ -39,11 +41,18 @@ pub(crate) fn decide(draft: &mut Draft, timers: &mut Timers) {
             Some(Verdict::Works(since)) if since.after(SETTLING) > draft.time() => {
                 timers.set(id, Some(since.after(SETTLING)));
             }
-            Some(Verdict::Works(_)) => set_outcome(draft, id, Outcome::Good),
+            Some(Verdict::Works(_)) => {
+                let unattended = draft.get::<StackHistory>(id).filter(|history| {
+                    history.is_rolling_back && history.held_at(draft.time()).is_none()
+                });
+                rolled_back.extend(unattended.map(|history| history.name.clone()));
+                set_outcome(draft, id, Outcome::Good);
+            }
             Some(Verdict::Failed(reason)) => set_outcome(draft, id, Outcome::Failed(reason)),
             Some(Verdict::Pending) | None => {}
         }
     }
+    rolled_back
 }
 
 /// The verdict about the running release, if that has no outcome yet.

@@ -33,6 +33,7 @@ use data::Data;
 pub use data::VERSION_LABEL;
 pub use hold::{HoldRequest, check_hold, hold_stack, release_stack, renew_hold};
 pub use release::read_releases;
+pub(crate) use rollback::finish_rollback;
 pub use rollback::{StackRollback, roll_back_stack};
 pub use warnings::is_changing_access;
 

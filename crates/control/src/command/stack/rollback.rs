@@ -101,6 +101,11 @@ pub fn roll_back_stack(
     })
 }
 
+/// Takes the last step of a rollback for a client that does not wait, such as the web UI. An object that is in use stays.
+pub(crate) fn finish_rollback(draft: &mut Draft, name: &str) {
+    finish(draft, name, &DeployStep::default());
+}
+
 /// Ends a rollback: removes the objects that it had to leave to stopping tasks. Returns warnings.
 pub(super) fn finish(draft: &mut Draft, name: &str, step: &DeployStep) -> Vec<String> {
     let history = history(draft, name).filter(|history| history.changed_by_others.is_empty());

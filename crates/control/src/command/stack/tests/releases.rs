@@ -163,6 +163,23 @@ fn a_refused_deploy_leaves_a_release_to_settle() {
 }
 
 #[test]
+fn the_leader_finishes_a_rollback_whose_client_has_left() {
+    let mut world = world();
+    deploy(&mut world, &shop("a"));
+    let mut second = shop("b");
+    second.networks[0].spec.name = "front".parse().unwrap();
+    deploy(&mut world, &second);
+    world
+        .ask(|draft| roll_back_stack(draft, SHOP, BACK))
+        .unwrap();
+    assert_eq!(names::<Network>(&world), ["back", "front"]);
+    converge(&mut world, TaskState::Complete);
+    converge(&mut world, TaskState::Complete);
+    assert!(!history(&world).is_unfinished());
+    assert_eq!(objects(&world), ["web", "back", "password"]);
+}
+
+#[test]
 fn failed_deploys_displace_no_good_release() {
     let failures = [Event::Failed("x"), Event::Failed("y")].repeat(8);
     let world = after(world(), &[&[Event::Good("a")][..], &failures].concat());
