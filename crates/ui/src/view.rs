@@ -132,13 +132,14 @@ impl Tab {
             Screen::Nodes => part!(self, "loads", USUAL, never, |api, _| loads(api)),
             Screen::Upkeep => part!(self, "backups", FAST, never, |api, _| api.backup_status()),
             Screen::Stack => {
+                // The end of a rollback has no event.
                 let stack = self.view.stack.clone();
                 part!(
                     self,
                     "stack",
-                    USUAL,
+                    FAST,
                     move |it: &Event| it.stack == stack,
-                    |api, it| api.stack_history(&it.stack, false)
+                    |api, it| api.stack_history(&it.stack, true)
                 );
                 self.add_history(3 * FEW_EVENTS);
             }

@@ -26,7 +26,7 @@ unfiltered! {
     ImageOutline, JoinTokens, KeyRotation, Member, Membership, Network, NetworkDetail, Node, PolicyRule, PolicySuggestion, Port, ProbeSent, Process,
     ProcessTable, Pruned, Reference, Sighting, Stack, Streams, Token, TokenSecret, Trace, UnlockKey, Usage, Vip,
     String, VolumeOwner, Watched, StackHold, NodeAudit, BackupItem, BackupSnapshot, BackupStatus, Feed<BackupEvent>, RebalanceReport, RestoredCluster, Value,
-    bool, Entered, Mark, Option<model::spec::TakeoverRecord>,
+    bool, Entered, Mark, StackHistory, StackReport, Option<model::spec::TakeoverRecord>,
 }
 
 impl<T: Filter> Filter for Vec<T> {
@@ -38,18 +38,6 @@ impl<T: Filter> Filter for Vec<T> {
 impl Filter for Data {
     fn filter(&mut self, _: AccessRole) {
         self.data = None;
-    }
-}
-
-impl Filter for StackReport {
-    fn filter(&mut self, _: AccessRole) {
-        self.changes.iter_mut().for_each(|it| it.fields.clear());
-    }
-}
-
-impl Filter for StackHistory {
-    fn filter(&mut self, role: AccessRole) {
-        self.rollback.iter_mut().for_each(|it| it.filter(role));
     }
 }
 

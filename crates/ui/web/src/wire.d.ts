@@ -35,7 +35,7 @@ interface StackChange {
   Kind: string;
   Name: string;
   Action: string;
-  Fields: { Path: string }[];
+  Fields: { Path: string; Old: unknown; New: unknown }[];
 }
 interface NodeSummary {
   Name: string;
@@ -186,6 +186,7 @@ interface Values {
     Holder: string | null;
     IsUnfinished: boolean;
     ChangedByOthers: string[];
+    Releases?: { Number: number; Outcome: string; Reason: string; IsCurrent: boolean }[];
     Rollback: { Release: number; Changes: StackChange[]; Warnings: string[]; Failures: string[] } | null;
   };
 }

@@ -319,9 +319,11 @@ await step("a stack goes back to its previous release, and a log to its first li
       image: "web:1",
       stop_signal: "KILL",
       command: ["sh", "-c", `echo ${release}; seq 99; sleep 1d`],
+      environment: { PASSWORD: `${release}-password` },
+      networks: [release],
       deploy,
     };
-    await writeFile(file, JSON.stringify({ services: { app } }));
+    await writeFile(file, JSON.stringify({ services: { app }, networks: { [release]: {} } }));
     await netctl("stack", "deploy", "shop", "--file", file);
   }
   await go(page, "nodes");
@@ -337,6 +339,16 @@ await step("a stack goes back to its previous release, and a log to its first li
   assert.match(await readFile(String(await download.path()), "utf8"), /shop_app.1 second\n/);
   await page.getByRole("link", { name: "shop", exact: true }).click();
   await shows("update the service", "Previous release");
+  const preview = page.getByRole("region", { name: "Previous release" });
+  assert.match(await preview.getByRole("row", { name: "Task.Command" }).innerText(), /echo second.*echo first/s);
+  const variable = preview.getByRole("row", { name: "Task.Environment[PASSWORD]" });
+  assert.doesNotMatch(await variable.innerText(), /-password/);
+  await variable.getByText("Show").last().click();
+  assert.match(await variable.innerText(), /first-password/);
+  const reading = await signIn(await token("viewer", "--role=read"));
+  await go(reading, "stack?stack=shop");
+  await shows(/echo first/, "Previous release", reading);
+  await reading.close();
   assert.equal(await act("Roll back"), "netctl stack rollback shop");
   assert.match((await json("service", "inspect", "shop_app"))[0].Spec.Task.Command[2], /first/);
 });
@@ -367,6 +379,14 @@ await step("ages advance while nothing changes", async () => {
   await quiet.clock.runFor(5000);
   await shows("3 hours ago", "Backups", quiet);
   await quiet.close();
+});
+
+await step("the rollback of the stack has finished, and has left nothing behind", async () => {
+  await go(page, "stack?stack=shop");
+  await shows("There is no earlier good release.", "Previous release");
+  assert.equal(await page.getByRole("region", { name: "Previous release" }).locator(".notice").count(), 0);
+  assert.doesNotMatch(await netctl("network", "ls"), /shop_second/);
+  await go(page, "now");
 });
 
 await step("a lost node, a lost quorum and a restart of netd each have their state", async () => {

@@ -9,6 +9,7 @@ import { html, useEffect, useLayoutEffect, useRef, useState } from "../html.js";
  * @property {string} label
  * @property {string} target the name of the object
  * @property {string} effect
+ * @property {unknown} [preview] the values that change
  * @property {string} [disabled] the reason why it cannot be done
  * @property {number} [replicas] asks for a number, starting with this one
  * @property {(replicas: number) => {command: string, request: object}} plan
@@ -30,7 +31,7 @@ export function Action(props) {
 }
 
 /** @param {Props & {onClose: () => void}} props */
-function Dialog({ label, target, effect, replicas, plan, onClose }) {
+function Dialog({ label, target, effect, preview, replicas, plan, onClose }) {
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
   const [number, setNumber] = useState(String(replicas));
   const [state, setState] = useState({ isBusy: false, isDone: false, message: "" });
@@ -60,6 +61,7 @@ function Dialog({ label, target, effect, replicas, plan, onClose }) {
   return html`<dialog ref=${dialog} onClose=${onClose} aria-label="${label} ${target}"><form onSubmit=${submit}>
     <h2>${label} ${target}</h2>
     <p>${effect}</p>
+    ${preview && !state.isDone && html`<div class="card">${preview}</div>`}
     ${
       replicas !== undefined &&
       html`<label>Replicas <input type="number" min="0" max="100000" step="1" required value=${number} onInput=${type} /></label>`

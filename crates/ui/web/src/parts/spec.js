@@ -17,6 +17,9 @@ export function Specification({ spec }) {
   return html`<${Card} title="Specification"><${Values} titles=${["Setting", "Value"]} rows=${stated} /><//>`;
 }
 
+/** A value that managers have compared, as the text of a row. @param {unknown} value */
+export const asText = (value) => (value === null ? ABSENT : JSON.stringify(value));
+
 /** Each row has a path and its values. @param {{titles: string[], rows: string[][]}} props */
 export function Values({ titles, rows }) {
   /** @param {number} index @returns {(row: string[]) => unknown} */

@@ -13,6 +13,8 @@ import { Charts, useUsage } from "../parts/usage.js";
 import { Replicas } from "./services.js";
 import { RunNow } from "./upkeep.js";
 
+const LAST_CHANGE = ["Last change", "Before", "Now"];
+
 /** @param {ScreenProps} props */
 export function ServiceScreen({ view, parts, overview, canOperate }) {
   const usage = useUsage(parts.usage?.value?.Tasks);
@@ -76,7 +78,8 @@ function Actions({ summary: { Name: name, Mode, Desired, Schedule }, service, ca
     request: { Restart: { Name: name } },
   });
   const rollBack = () => ({ command: command("service", "rollback", name), request: { Rollback: { Name: name } } });
-  const changed = service?.PreviousSpec ? differences(service.PreviousSpec, service.Spec, "").map((it) => it[0]) : [];
+  const changes = service?.PreviousSpec ? differences(service.PreviousSpec, service.Spec, "") : [];
+  const preview = changes.length > 0 && html`<${Values} titles=${LAST_CHANGE} rows=${changes} />`;
   return html`<div class="buttons">
     ${Schedule && html`<${RunNow} name=${name} canOperate=${canOperate} />`}
     <${Action} label="Scale" target=${name} plan=${scale} replicas=${Desired}
@@ -84,8 +87,8 @@ function Actions({ summary: { Name: name, Mode, Desired, Schedule }, service, ca
       disabled=${unless(Mode === "replicated", "Only a replicated service is scaled")} />
     <${Action} label="Restart" target=${name} plan=${restart}
       effect=${Mode.endsWith("job") ? "The job runs again." : "All tasks are replaced, at the pace of the service's update policy."} disabled=${unless(true, "")} />
-    <${Action} label="Roll back" target=${name} plan=${rollBack}
-      effect="It undoes the last change, of: ${changed.join(", ") || "nothing that netctl shows"}."
+    <${Action} label="Roll back" target=${name} plan=${rollBack} preview=${preview}
+      effect=${preview ? "It undoes the last change." : "It undoes the last change, which is of nothing that netctl shows."}
       disabled=${unless(Boolean(service?.PreviousSpec), "It has no previous specification")} />
   </div>`;
 }
@@ -106,7 +109,7 @@ function Rollout({ service, summary, tasks }) {
   const changes = service.PreviousSpec ? differences(service.PreviousSpec, service.Spec, "") : [];
   return html`<${Card} title="Rollout" aside=${html`<${Badge} text=${State} />`}>
     <${Facts} rows=${facts} />
-    ${changes.length > 0 && html`<${Values} titles=${["Last change", "Before", "Now"]} rows=${changes} />`}
+    ${changes.length > 0 && html`<${Values} titles=${LAST_CHANGE} rows=${changes} />`}
   <//>`;
 }
 

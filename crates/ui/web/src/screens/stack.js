@@ -6,14 +6,8 @@ import { Action, NEEDS_OPERATE } from "../parts/action.js";
 import { Await, Card, Empty, Table, Warnings } from "../parts/basics.js";
 import { RecentEvents } from "../parts/events.js";
 import { Problems, problems } from "../parts/problems.js";
+import { asText, Values } from "../parts/spec.js";
 import { COLUMNS } from "./services.js";
-
-/** @type {import("../parts/basics.js").Column<StackChange>[]} */
-const CHANGES = [
-  ["A rollback would", (it) => `${it.Action} the ${it.Kind}`],
-  ["Name", (it) => it.Name, "name"],
-  ["Settings", (it) => it.Fields.map((it) => html`<code>${it.Path}</code> `), "text"],
-];
 
 /** @param {ScreenProps} props */
 export function StackScreen({ view, parts, overview, canOperate }) {
@@ -21,27 +15,51 @@ export function StackScreen({ view, parts, overview, canOperate }) {
   const services = overview.Services.filter((it) => it.Stack === name);
   const rollback = parts.stack?.value?.Rollback;
   const plan = () => ({ command: command("stack", "rollback", name), request: { StackRollback: { Name: name } } });
-  const effect = [
-    `It returns to release ${rollback?.Release}, by ${counted(rollback?.Changes.length ?? 0, "change")}. Volumes keep their data.`,
-    ...(rollback?.Warnings ?? []),
-  ];
+  const effect = `It returns to release ${rollback?.Release}, by ${counted(rollback?.Changes.length ?? 0, "change")}. Volumes keep their data.`;
+  const preview = rollback && rollback.Changes.length > 0 && html`<${Changes} all=${rollback.Changes} />`;
   /** @param {Values["stack"]} stack */
-  const previous = ({ Holder, IsUnfinished, ChangedByOthers, Rollback }) => {
+  const previous = (stack) => {
     const notes = [
-      Holder ? `${Holder} is deploying it` : IsUnfinished && "its last deploy or rollback has not succeeded yet",
-      ChangedByOthers.length > 0 && `other clients have changed ${ChangedByOthers.join(", ")}`,
-      ...(Rollback?.Failures ?? []),
+      progress(stack),
+      stack.ChangedByOthers.length > 0 && `other clients have changed ${stack.ChangedByOthers.join(", ")}`,
+      ...(stack.Rollback?.Failures ?? []),
     ];
-    return html`<${Warnings} all=${notes.filter(Boolean)} />
-      ${Rollback ? html`<${Table} rows=${Rollback.Changes} columns=${CHANGES} id=${JSON.stringify} />` : html`<${Empty}>It has none.<//>`}`;
+    const none = stack.Rollback ? "A rollback would change nothing." : "There is no earlier good release.";
+    return html`<${Warnings} all=${notes.filter(Boolean)} />${preview || html`<${Empty}>${none}<//>`}`;
   };
   return html`<div class="head">
       <h1>${name} <small>stack</small></h1>
-      <${Action} label="Roll back" target=${name} plan=${plan} effect=${effect.join(" ")}
+      <${Action} label="Roll back" target=${name} plan=${plan} effect=${effect} preview=${preview}
         disabled=${canOperate ? (rollback ? undefined : "It has no previous release") : NEEDS_OPERATE} />
     </div>
     <${Problems} all=${problems(overview).filter((it) => it.service?.Stack === name)} />
     <${Card} title="Services"><${Table} rows=${services} columns=${COLUMNS} id=${(/** @type {ServiceSummary} */ it) => it.Name} /><//>
     <${Card} title="Previous release"><${Await} part=${parts.stack}>${previous}<//><//>
     <${RecentEvents} parts=${parts} view=${view} />`;
+}
+
+/** The state of a deploy or rollback that has no good outcome; empty without one. @param {Values["stack"]} stack */
+function progress({ Holder, IsUnfinished, Releases }) {
+  if (Holder) return `${Holder} is deploying it`;
+  if (!IsUnfinished) return "";
+  const current = Releases?.find((release) => release.IsCurrent);
+  if (!current) return "its last deploy or rollback has not finished";
+  const name = `release ${current.Number}`;
+  // Only a rollback returns to a release that has been good.
+  if (["good", "undone"].includes(current.Outcome))
+    return `the rollback to ${name} is under way, until all its tasks run`;
+  return current.Outcome === "failed" ? `${name} has failed: ${current.Reason}` : `${name} is ${current.Outcome}`;
+}
+
+/** Each object that a rollback changes, with its present and its restored values. @param {{all: StackChange[]}} props */
+function Changes({ all }) {
+  /** @param {StackChange} change */
+  const item = ({ Action: verb, Kind, Name, Fields }) => {
+    const rows = Fields.map((field) => [field.Path, asText(field.Old), asText(field.New)]);
+    return html`<li key="${Kind} ${Name}">
+      <p>A rollback would ${verb} the ${Kind} <b>${Name}</b>.</p>
+      ${rows.length > 0 && html`<${Values} titles=${["Setting", "Now", "After the rollback"]} rows=${rows} />`}
+    </li>`;
+  };
+  return html`<ul class="changes">${all.map(item)}</ul>`;
 }
