@@ -60,6 +60,9 @@ pub struct Denial {
     pub first: Timestamp,
     /// Time of the last.
     pub last: Timestamp,
+    /// Whether the present policy would no longer give this verdict, or one end is gone. Only a manager's list says so.
+    #[serde(default)]
+    pub ended: bool,
 }
 
 /// The traffic without a rule on all nodes.

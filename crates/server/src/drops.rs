@@ -68,6 +68,7 @@ pub(crate) async fn denials(agent: &Handle) -> Result<Vec<Denial>, Refusal> {
         count: it.count,
         first: it.first.into(),
         last: it.last.into(),
+        ended: false,
     });
     Ok(denials.collect())
 }

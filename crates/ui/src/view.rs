@@ -177,7 +177,7 @@ impl Tab {
             Screen::Traffic => {
                 let of_services = |it: &Event| it.kind == "service";
                 part!(self, "traffic", FAST, never, |api, _| api.traffic(None));
-                part!(self, "denials", USUAL, never, |api, _| api.denials());
+                part!(self, "denials", USUAL, of_services, |api, _| api.denials());
                 part!(self, "rules", SLOW, of_services, |api, _| api
                     .policy_rules());
             }

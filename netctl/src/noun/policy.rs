@@ -55,6 +55,7 @@ impl Shown for Denial {
             count: 1,
             first: Timestamp(SystemTime::UNIX_EPOCH),
             last: Timestamp(SystemTime::UNIX_EPOCH),
+            ended: false,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The network policy of the cluster: its rules and its denials.
 
+mod present;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Denial, Denials, PolicyRule};
@@ -13,6 +15,7 @@ use super::gather;
 use crate::ThisNode;
 use crate::drops::unnamed;
 use crate::refusal::Refusal;
+use present::PresentPolicies;
 
 pub(crate) async fn rules(agent: &ThisNode) -> Result<Vec<PolicyRule>, Refusal> {
     let state = agent.manager()?.latest().await?;
@@ -137,8 +140,20 @@ pub(crate) async fn denials(agent: &ThisNode) -> Result<Denials, Refusal> {
         };
         sums.entry(key).and_modify(add).or_insert(denial);
     }
-    let denials = sums.into_values().collect();
+    let policies = PresentPolicies::new(&state);
+    let mut denials = Vec::from_iter(sums.into_values());
+    for denial in &mut denials {
+        denial.ended = policies.has_ended(denial);
+    }
     Ok(Denials { denials, warnings })
+}
+
+/// Whether a rule covers the protocol and the port of a denial.
+pub(super) fn has_port<P>(rule: &Rule<P>, denial: &Denial) -> bool {
+    rule.ports.is_none_or(|ports| {
+        ports.protocol.to_string() == denial.protocol
+            && (ports.first..=ports.last).contains(&denial.port)
+    })
 }
 
 /// All services, by name.

@@ -11,7 +11,7 @@ use model::policy::{CONTAINER, Destination, Rule, TaskPolicy};
 use model::spec::ServiceSpec;
 use model::spec::policy::{FROM, MAX_RULES, Policy, TO};
 
-use super::policy::{denials, identity, services};
+use super::policy::{denials, has_port, identity, services};
 use super::{gather, timestamp};
 use crate::ThisNode;
 use crate::drops::NODE;
@@ -366,10 +366,7 @@ fn add_audits(
 /// Whether a rule that was added since covers traffic to the outside.
 fn allows(rule: &Rule<Destination>, denial: &Denial) -> bool {
     matches!((&rule.peer, denial.server.parse()), (Destination::Prefix(prefix), Ok(address)) if prefix.contains(address))
-        && rule.ports.is_none_or(|it| {
-            it.protocol.to_string() == denial.protocol
-                && (it.first..=it.last).contains(&denial.port)
-        })
+        && has_port(rule, denial)
 }
 
 /// The narrowest rule that allows the traffic, for a service in a stack. There is none for a client that is gone, for a node,
@@ -444,6 +441,7 @@ mod tests {
                 count: 1,
                 first: time,
                 last: time,
+                ended: false,
             }
         };
         let aliases = [([192, 0, 2, 1].into(), ["api.example.com".to_owned()].into())].into();

@@ -145,6 +145,8 @@ interface Denial extends Ends {
   Protocol: string;
   Audited: boolean;
   Count: number;
+  Last: string;
+  Ended?: boolean;
 }
 interface PolicyRule {
   Service: string;

@@ -198,6 +198,24 @@ await step("an edge has its figures, policy and trace", async () => {
   });
 });
 
+await step("a refused edge recovers with a rule, and keeps the time of its last refusal", async () => {
+  const [edge, arrow] = ["client → web:8080", page.getByRole("button", { name: "client to web, port 8080" })];
+  assert.equal(await arrow.getAttribute("class"), "edge bad");
+  await netctl("service", "update", "--detach", "--allow-from-add=client:8080", "web");
+  await shows("An earlier policy has refused", edge);
+  await eventually(async () => {
+    const [{ Count, Last }] = await json("policy", "denials");
+    const { Failures } = (await json("traffic")).find((/** @type {TrafficRow} */ row) => row.Client === "client");
+    assert.match(String(await arrow.getAttribute("class")), Failures > Count ? /warn|plain/ : /plain/);
+    for (const name of [edge, "Edges"]) {
+      const time = page.getByRole("region", { name, exact: true }).locator("time").first();
+      assert.equal(await time.getAttribute("datetime"), Last);
+    }
+  });
+  await netctl("service", "update", "--detach", "--allow-from-rm=client:8080", "web");
+  await eventually(async () => assert.equal(await arrow.getAttribute("class"), "edge bad"));
+});
+
 await step("actions do what their commands say", async () => {
   await go(page, "service?service=web");
   const warning = "keeps netd.allow.from";

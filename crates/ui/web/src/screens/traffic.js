@@ -3,7 +3,7 @@
 import { call, explain } from "../api.js";
 import { bytes, command, count, counted, micros } from "../format.js";
 import { html, useEffect, useState } from "../html.js";
-import { Await, Badge, Card, Empty, Facts, ServiceLink, Table, Warnings } from "../parts/basics.js";
+import { Age, Await, Badge, Card, Empty, Facts, ServiceLink, Table, Time, Warnings } from "../parts/basics.js";
 import { Graph } from "../parts/graph.js";
 import { health } from "./services.js";
 
@@ -21,7 +21,7 @@ const NO_TRAFFIC = {
   RoundTripUs: 0,
 };
 
-/** @typedef {TrafficRow & {id: string, protocol: string, refused: number, audited: number}} Row */
+/** @typedef {TrafficRow & {id: string, protocol: string, refused?: Denial, audited?: Denial}} Row */
 
 /** @param {ScreenProps} props */
 export function Traffic({ parts, overview }) {
@@ -38,7 +38,7 @@ export function Traffic({ parts, overview }) {
     if (rows.length === 0) {
       return html`${warnings}<div class="card"><${Empty}>No task has had a TCP connection in the last hour.<//></div>`;
     }
-    const busiest = [...rows].sort((one, other) => other.Connections + other.refused - one.Connections - one.refused);
+    const busiest = [...rows].sort((one, other) => attempts(other) - attempts(one));
     // The row `(other)` sums up services that are gone.
     const edges = busiest
       .filter((it) => it.Client !== "(other)")
@@ -46,7 +46,7 @@ export function Traffic({ parts, overview }) {
       .map(edge);
     const tones = new Map([...services].map(([name, it]) => [name, health(it)]));
     const row = rows.find((it) => it.id === selected);
-    const hint = `${rows.length > MAX_DRAWN ? `The busiest ${MAX_DRAWN} edges. ` : ""}Red edges are refused, amber ones fail. Choose one for its figures, policy and trace.`;
+    const hint = `${rows.length > MAX_DRAWN ? `The busiest ${MAX_DRAWN} edges. ` : ""}Red edges are refused now, amber ones fail. Choose one for its figures, policy and trace.`;
     return html`${warnings}
       <${Card} title="Map" aside=${html`<span class="muted">${hint}</span>`}>
         ${edges.length > 0 && html`<${Graph} ...${{ edges, tones, selected }} onSelect=${setSelected} />`}
@@ -72,22 +72,32 @@ function merge(traffic, denials) {
   /** @param {Ends} ends @param {string} protocol */
   const row = ({ Client, Server, Port }, protocol) => {
     const id = [Client, Server, Port, protocol].join(" ");
-    const row = rows.get(id) ?? { ...NO_TRAFFIC, Client, Server, Port, id, protocol, refused: 0, audited: 0 };
+    const row = rows.get(id) ?? { ...NO_TRAFFIC, Client, Server, Port, id, protocol };
     rows.set(id, row);
     return row;
   };
   for (const it of traffic) Object.assign(row(it, "tcp"), it);
-  for (const it of denials) row(it, it.Protocol)[it.Audited ? "audited" : "refused"] += it.Count;
+  for (const denial of denials) row(denial, denial.Protocol)[denial.Audited ? "audited" : "refused"] = denial;
   return [...rows.values()];
 }
 
 /** @param {Row} row */
 const port = (row) => (row.protocol === "tcp" ? String(row.Port) : `${row.Port}/${row.protocol}`);
 
+/** @param {Row} row */
+const refusals = (row) => row.refused?.Count ?? 0;
+
+/** @param {Row} row */
+const attempts = (row) => row.Connections + refusals(row);
+
+/** Whether the present policy still gives the verdict of a denial. @param {Denial} [denial] */
+const holds = (denial) => denial !== undefined && !denial.Ended;
+
 /** @param {Row} row @returns {import("../parts/graph.js").Edge} */
 function edge(row) {
-  const isFailing = row.Failures > row.Connections / 100;
-  const tone = row.refused > 0 ? "bad" : isFailing || row.audited > 0 ? "warn" : "plain";
+  // The client has counted each refusal as a failure.
+  const isFailing = row.Failures - refusals(row) > row.Connections / 100;
+  const tone = holds(row.refused) ? "bad" : isFailing || holds(row.audited) ? "warn" : "plain";
   return { id: row.id, from: row.Client, to: row.Server, label: port(row), weight: row.Connections, tone };
 }
 
@@ -100,7 +110,8 @@ const columns = (select) => [
   ],
   ["Connections", (it) => count(it.Connections), "number"],
   ["Failures", (it) => count(it.Failures), "number"],
-  ["Refused by policy", (it) => count(it.refused), "number wide"],
+  ["Refused by policy", (row) => count(refusals(row)), "number wide"],
+  ["Last refusal", (row) => (row.refused ? html`<${Time} time=${row.refused.Last} />` : "–"), "wide"],
   ["Sent", (it) => bytes(it.SentBytes), "number wide"],
   ["Received", (it) => bytes(it.ReceivedBytes), "number wide"],
   ["Round trip", (it) => (it.Connections ? micros(it.RoundTripUs) : "–"), "number wide"],
@@ -114,6 +125,10 @@ function Details({ row, services, overview, rules }) {
     ["Server", server ? html`<${ServiceLink} name=${server.Name} />` : row.Server],
     ["Connections", `${count(row.Connections)}, ${count(row.Open)} open`],
     ["Failures", count(row.Failures)],
+    [
+      "Last refusal",
+      row.refused ? html`<${Time} time=${row.refused.Last} /> (<${Age} time=${row.refused.Last} />)` : "",
+    ],
     ["Sent", bytes(row.SentBytes)],
     ["Received", bytes(row.ReceivedBytes)],
     ["Retransmissions", count(row.Retransmissions)],
@@ -123,16 +138,13 @@ function Details({ row, services, overview, rules }) {
   const policy = (all) => {
     const [name, direction] = server ? [server.Name, "from"] : [client?.Name, "to"];
     const own = all.filter((it) => it.Service === name && it.Direction === direction && it.Mode !== "open");
-    const denied = [
-      row.refused && `has refused ${counted(row.refused, "attempt")}`,
-      row.audited && `would refuse ${counted(row.audited, "attempt")}`,
-    ];
+    const denied = [row.refused, row.audited].map((denial) => denial && html`<p>${describe(denial)}</p>`);
     if (row.Client === "(outside)") return html`<p>Network policies do not apply to published ports.</p>`;
-    if (own.length === 0) return html`<p>No rule limits this edge.</p>`;
+    if (own.length === 0) return html`<p>No rule limits this edge.</p>${denied}`;
     return html`<ul>
         ${own.map((it) => html`<li><${Badge} text=${it.Mode} /> ${name}: <code>netd.allow.${direction}: ${it.Rule}</code> ${it.Network && `on ${it.Network}`}</li>`)}
       </ul>
-      ${denied.filter(Boolean).map((it) => html`<p>The policy ${it} on this edge.</p>`)}`;
+      ${denied}`;
   };
   const published = server?.Ports.find((it) => it.Target === row.Port);
   const manager = overview.Nodes.find((it) => it.Name === overview.Manager)?.Address;
@@ -151,6 +163,13 @@ function Details({ row, services, overview, rules }) {
       </div>
     </div>
   <//>`;
+}
+
+/** @param {Denial} denial */
+function describe({ Count, Audited, Ended }) {
+  const tries = counted(Count, "attempt");
+  if (Ended) return `An earlier policy ${Audited ? "would have" : "has"} refused ${tries} on this edge.`;
+  return `The policy ${Audited ? "would refuse" : "has refused"} ${tries} on this edge.`;
 }
 
 /** It is taken again when the rules change. @param {{source: string, destination: string, protocol: string, rules: unknown}} props */
