@@ -2,6 +2,7 @@
 // address of n1. Each step builds on those before it.
 
 import assert from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
 import { readFile, writeFile } from "node:fs/promises";
 import { request } from "node:https";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -288,6 +289,37 @@ await step("each role has its rights and no more", async () => {
   await shows("role read", undefined, viewing);
   await viewing.close();
   viewer.stop();
+});
+
+await step("ui_address has its certificate, and a token stays in its tab", async () => {
+  const brief = await token("brief", "--role=read", "--expires=1s");
+  const answer = await send("", {});
+  const served = /** @type {import("node:tls").TLSSocket} */ (answer.socket).getPeerCertificate();
+  answer.destroy();
+  const configured = new X509Certificate(await readFile(`${process.env.LAB_DIRECTORY}/tls/cert.pem`));
+  assert.equal(served.fingerprint256, configured.fingerprint256);
+  const inClear = await fetch(REMOTE.replace("https:", "http:")).catch(() => null);
+  assert.ok(!inClear?.ok);
+  assert.equal((await send("api/view?screen=now", {})).statusCode, 401);
+
+  const secret = await token("bob", "--role=operate");
+  const remote = await signIn(secret);
+  await shows("role operate", undefined, remote);
+  await remote.reload();
+  await shows("web.1", "Tasks", remote);
+  assert.ok(!remote.url().includes(secret));
+  assert.deepEqual(await remote.context().storageState(), { cookies: [], origins: [] });
+  const other = await remote.context().newPage();
+  await other.goto(REMOTE);
+  await shows("Sign in to netd", undefined, other);
+  await other.close();
+
+  await remote.getByRole("button", { name: "Sign out" }).click();
+  assert.equal(await remote.evaluate(() => sessionStorage.length), 0);
+  await remote.getByLabel("Token").fill(brief);
+  await remote.keyboard.press("Enter");
+  await remote.locator(".login").getByRole("alert").waitFor();
+  await remote.close();
 });
 
 await step("history is that of netctl, and says who changed what", async () => {
