@@ -1,5 +1,6 @@
 //! The command line, and the values of the API that its options stand for.
 
+pub(crate) mod alert;
 pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod container;
@@ -147,6 +148,16 @@ pub(crate) enum Noun {
     Stats(StatsArgs),
     /// Show the processes of a container or task
     Top(TopArgs),
+    /// Show what is wrong in the cluster, why, and the next command
+    ///
+    /// The effects of a problem are listed below it. Needs a manager, but no quorum. Exits with status 1 if there are problems.
+    Problems {
+        #[command(flatten)]
+        format: FormatArg,
+    },
+    /// Send problems to a chat or a webhook, and heartbeats to a monitor
+    #[command(subcommand)]
+    Alert(alert::AlertVerb),
     /// Show what has happened: why tasks ended or moved, why nodes were not ready, who changed what
     ///
     /// A manager shows the history of the cluster, also without a quorum; other nodes show their own.

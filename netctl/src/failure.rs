@@ -30,7 +30,7 @@ pub(crate) enum Failure {
     /// Some of several objects were refused; each was named already.
     #[error("some objects were not shown")]
     Incomplete,
-    /// Checks of the host fail; each was named already.
+    /// Checks of the host fail, or the cluster has problems; each was named already.
     #[error("something fails")]
     ChecksFailed,
     /// Not every node has confirmed a change; those were named already.

@@ -1,5 +1,6 @@
 //! One file for each noun: its table, its long form, its filter.
 
+pub(crate) mod alert;
 pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod container;
@@ -21,6 +22,7 @@ pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod policy;
 pub(crate) mod port;
+pub(crate) mod problem;
 pub(crate) mod service;
 pub(crate) mod stack;
 pub(crate) mod status;

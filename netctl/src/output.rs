@@ -1,11 +1,10 @@
 //! How answers are shown: as a table for people, as JSON, or by a Go template.
 
 mod functions;
-mod plain;
 mod table;
 mod template;
 
-pub(crate) use plain::plain;
+pub(crate) use api::plain;
 pub(crate) use table::align;
 pub(crate) use template::{Template, TemplateError};
 

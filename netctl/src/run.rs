@@ -13,6 +13,7 @@ use crate::failure::Failure;
 use crate::output::OutputError;
 use crate::remote;
 
+mod alert;
 mod backup;
 mod changes;
 mod cluster;
@@ -77,6 +78,8 @@ pub(crate) async fn run(args: Args, out: &mut impl Write) -> Result<(), Failure>
         Noun::Exec(exec) => container::exec(client, exec).await,
         Noun::Stats(it) => container::execute(client, ContainerVerb::Stats(it), out).await,
         Noun::Top(it) => container::execute(client, ContainerVerb::Top(it), out).await,
+        Noun::Problems { format } => alert::problems(client, &format, out).await,
+        Noun::Alert(verb) => alert::execute(client, verb, out).await,
         Noun::Events(options) => until_interrupted(events::show(client, &options, out)).await,
         Noun::Ui(options) => until_interrupted(ui::serve(client.clone(), options, out)).await,
         Noun::Container(verb) if container::succeeds_on_interrupt(&verb) => {

@@ -64,7 +64,7 @@ pub use membership::{
 };
 pub use mount::{BindRecursive, Mount, MountError, MountKind};
 pub use network::{Attaching, NetworkChange, NetworkSpec, SubnetSpec};
-pub use node::{Availability, Node, NodeSpec, Role};
+pub use node::{Availability, Disk, Node, NodeSpec, Role};
 pub(crate) use options::without_brackets;
 pub use options::{OptionError, is_cdi_name};
 pub use security::SecurityOption;

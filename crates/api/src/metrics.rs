@@ -18,6 +18,9 @@ pub struct NodeMetrics {
     pub certificate_expiry: Option<Timestamp>,
     /// The log; `null` unless the node is a manager.
     pub raft: Option<RaftMetrics>,
+    /// The disk; `null` in static and gossip mode.
+    #[serde(default)]
+    pub disk: Option<crate::cluster::Disk>,
 }
 
 /// Usage of one eBPF map.

@@ -56,15 +56,16 @@ pub use crate::{
     Watched,
 };
 pub use crate::{
+    Alert, AlertSpec, ClusterProblem, History, HistoryQuery, Mark, NodeMetrics, NodeWork, Overview,
+    ServiceUsage, Subject, TaskUsage,
+};
+pub use crate::{
     BackupEvent, BackupItem, BackupSnapshot, BackupSpec, BackupStatus, ClusterRestore, NodeBackup,
     RebalanceReport, RebalanceRequest, RestoredCluster, VolumeRestore,
 };
 pub use crate::{
     Catalog, CatalogChange, CatalogQuery, HoldRequest, PortFirewallChange, PortRuleChange, Stack,
     StackHistory, StackHold, StackReport, StackStep, Token, TokenSecret, TokenSpec, VolumeNames,
-};
-pub use crate::{
-    History, HistoryQuery, Mark, NodeMetrics, NodeWork, Overview, ServiceUsage, Subject, TaskUsage,
 };
 
 /// The result of an operation.
@@ -177,6 +178,16 @@ macro_rules! operations {
         fn remove[resource: Resource = Resource::ALL](path name: &'a str) -> json Accepted = POST "/{case}/{name}/remove" Usual;
         /// All nodes and services in short, also without a quorum.
         fn overview() -> json Overview = GET "/overview" Usual;
+        /// The problems of the cluster, each followed by its effects; also without a quorum.
+        fn problems() -> json Vec<ClusterProblem> = GET "/problems" Usual;
+        /// All receivers of alerts.
+        fn alerts() -> json Vec<Alert> = GET "/alerts" Usual;
+        /// Adds a receiver.
+        fn create_alert(json spec: &'a AlertSpec) -> json Alert = POST "/alerts" Usual;
+        /// Sends a receiver a test. The answer has the error if that is not delivered.
+        fn test_alert(path name: &'a str) -> json Alert = POST "/alerts/{name}/test" Slow;
+        /// Removes a receiver.
+        fn remove_alert(path name: &'a str) -> json Alert = POST "/alerts/{name}/remove" Usual;
         /// The tasks and volumes of a node.
         fn node_work(path name: &'a str) -> json NodeWork = GET "/nodes/{name}/work" Usual;
         /// The resources that the tasks of a service use, from their nodes.

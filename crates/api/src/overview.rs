@@ -19,6 +19,8 @@ pub struct Overview {
     pub nodes: Vec<NodeSummary>,
     /// All services, by name.
     pub services: Vec<ServiceSummary>,
+    /// All problems, each followed by its effects.
+    pub problems: Vec<crate::ClusterProblem>,
     /// The backups, without their warnings.
     #[serde(default)]
     pub backups: crate::BackupStatus,
@@ -65,11 +67,8 @@ pub struct ServiceSummary {
     /// Tasks that have replaced one which had ended by itself.
     #[serde(default)]
     pub restarts: u64,
-    /// Why it lacks tasks, or else the latest recent error; empty for none.
+    /// The cause of its problem; empty for none.
     pub reason: String,
-    /// The next command for that reason.
-    #[serde(default)]
-    pub remedy: String,
     /// State of its last update; empty without one.
     pub update: String,
     /// Its published ports.

@@ -179,6 +179,8 @@ impl Allocator {
             | Kind::PortRule
             | Kind::LeftTies
             | Kind::Takeover
+            | Kind::Alert
+            | Kind::ProblemRecord
             | Kind::NodeData
             | Kind::Edge
             | Kind::NodeContainers

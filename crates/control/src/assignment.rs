@@ -142,6 +142,8 @@ impl Assignment {
                 | Object::SavedRevision(_)
                 | Object::PortRule(_)
                 | Object::LeftTies(_)
+                | Object::Alert(_)
+                | Object::ProblemRecord(_)
                 | Object::Takeover(_)
                 | Object::NodeContainers(_)
                 | Object::NodeVolumes(_)

@@ -3,6 +3,7 @@
 //! The leader counts a request in each [`BackupRecord`] at its due time. A driver beside it takes [`next_work`], and answers
 //! the requests. Work that ends with its leader is still requested, so the next one repeats it.
 
+mod assessment;
 mod node_data;
 mod restore;
 mod schedule;
@@ -20,6 +21,7 @@ use crate::state::State;
 use crate::time::Time;
 use crate::volumes::claim::{self, data_mounts};
 pub use crate::volumes::sharers;
+pub use assessment::{Assessment, BackupState, REPEAT, assess};
 pub use node_data::{note_volumes, settle_on};
 pub(crate) use restore::awaited_restore;
 pub use restore::{RestoreSource, inherit, left_out, lost_together, new_place};

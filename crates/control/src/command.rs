@@ -6,6 +6,7 @@
 
 mod access;
 mod admission;
+mod alert;
 mod cluster;
 mod data;
 mod disruptions;
@@ -34,6 +35,7 @@ pub use access::changes_access;
 pub use admission::{
     Admitted, Observed, Origin, Request, Verb, admit, create_service, update_service,
 };
+pub use alert::{create_alert, suspend_alerts};
 pub(crate) use cluster::existing;
 pub use cluster::{create_cluster, replace_ca, rotate_secret, rotate_unlock_key, update_cluster};
 pub use data::{
@@ -46,7 +48,8 @@ pub use edge::holders::{
 pub use edge::ports::{Exposure, set_forwards};
 pub use edge::{block, create_address, end_move, move_address, remove_address, unblock};
 pub use error::{
-    BadAddress, BadEdge, CommandError, CommandErrorKind, StackRefusal, UpkeepRefusal, VolumeRefusal,
+    AlertRefusal, BadAddress, BadEdge, CommandError, CommandErrorKind, StackRefusal, UpkeepRefusal,
+    VolumeRefusal,
 };
 pub use finding::{Code, Finding, Severity};
 pub use firewall::set_firewall;

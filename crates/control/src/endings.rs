@@ -1,10 +1,29 @@
 //! Counts the failures and restarts of each service, before the reaper removes their tasks.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::spec::TaskSpec;
+
 use crate::draft::Draft;
-use crate::object::{Kind, Meta, Service, Task, TaskEndings, TaskState};
+use crate::object::{EndingSeries, Kind, Meta, Service, Task, TaskEndings, TaskState, TaskStatus};
+use crate::state::State;
+use crate::time::Time;
 
 /// Failures whose time is kept.
 const MAX_TIMES: usize = 100;
+/// Slots whose series of endings is kept.
+pub(crate) const MAX_SERIES: usize = 32;
+/// An ending after a longer time begins a new series.
+const MAX_GAP: Duration = Duration::from_mins(10);
+
+impl EndingSeries {
+    /// The time until which the slot counts as failing: its next ending would have come by then. `None` for one or two endings.
+    pub(crate) fn failing_until(&self) -> Option<Time> {
+        let quiet = (self.longest_gap * 3).clamp(Duration::from_secs(30), MAX_GAP);
+        (self.count >= 3).then(|| self.last.after(quiet))
+    }
+}
 
 pub(crate) fn decide(draft: &mut Draft) {
     for id in [Kind::Service, Kind::TaskEndings]
@@ -49,12 +68,29 @@ pub(crate) fn ends_now(draft: &Draft, task: &Task) -> bool {
             .is_some_and(|it| it.is_wanted() && !it.status.state.has_ended())
 }
 
+/// Whether a task has ended by itself, and is no job that has done its work.
+pub(crate) fn is_unexpected(service: &Service, status: &TaskStatus) -> bool {
+    let is_success = status.state == TaskState::Complete && service.spec.mode.is_job();
+    status.has_ended_by_itself() && !is_success
+}
+
+/// Whether the tasks of the last ending's generation have this spec. A scale, for one, changes only the generation.
+pub(crate) fn has_spec(state: &State, endings: &TaskEndings, spec: &TaskSpec) -> bool {
+    let mut tasks = state.tasks_of(endings.id);
+    tasks.any(|task| task.generation == endings.generation && *task.spec == *spec)
+}
+
 fn note_ending(draft: &mut Draft, task: &Task) {
     let (id, last, generation) = (task.service, task.status.clone(), task.generation);
     let mut endings = match draft.get::<TaskEndings>(id) {
         Some(known) => TaskEndings {
             last,
             generation,
+            series: if has_spec(draft, known, &task.spec) {
+                known.series.clone()
+            } else {
+                BTreeMap::new()
+            },
             ..TaskEndings::clone(known)
         },
         None => TaskEndings {
@@ -65,8 +101,14 @@ fn note_ending(draft: &mut Draft, task: &Task) {
             failed_at: Vec::new(),
             last,
             generation,
+            series: BTreeMap::new(),
         },
     };
+    let service = draft.get::<Service>(id);
+    if draft.has_format_10() && service.is_some_and(|service| is_unexpected(service, &task.status))
+    {
+        continue_series(&mut endings, task);
+    }
     if task.status.state != TaskState::Complete {
         endings.failures += 1;
         endings.failed_at.push(task.status.since);
@@ -75,4 +117,20 @@ fn note_ending(draft: &mut Draft, task: &Task) {
             .drain(..endings.failed_at.len().saturating_sub(MAX_TIMES));
     }
     draft.put(endings);
+}
+
+fn continue_series(endings: &mut TaskEndings, task: &Task) {
+    let (all, now) = (&mut endings.series, task.status.since);
+    all.retain(|_, series| now.since(series.last) <= MAX_GAP);
+    if all.len() >= MAX_SERIES && !all.contains_key(&task.slot) {
+        return;
+    }
+    let series = all.entry(task.slot).or_insert(EndingSeries {
+        count: 0,
+        first: now,
+        last: now,
+        longest_gap: Duration::ZERO,
+    });
+    series.longest_gap = series.longest_gap.max(now.since(series.last));
+    (series.count, series.last) = (series.count + 1, now);
 }

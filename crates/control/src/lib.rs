@@ -11,6 +11,7 @@
 //! The caller provides time and random numbers: there are no sockets and no clocks here.
 #![forbid(unsafe_code)]
 
+pub mod alerts;
 mod allocator;
 mod api_socket;
 mod assignment;
@@ -19,6 +20,7 @@ pub mod ca;
 mod ca_rotation;
 mod change;
 pub mod command;
+mod command_line;
 mod constraint;
 mod draft;
 mod encoded;
@@ -36,6 +38,7 @@ mod object;
 mod orchestrator;
 mod ownership;
 mod parts;
+pub mod problems;
 mod quotas;
 mod reaper;
 mod rebalancer;
@@ -60,7 +63,6 @@ mod template;
 mod testing;
 mod time;
 mod timers;
-pub mod trouble;
 mod updater;
 mod upgrade;
 mod volumes;
@@ -79,16 +81,17 @@ pub use model::spec::unnamed_volume;
 pub use new_tasks::takes_task;
 pub use nodes::{Faults, GossipState, HeartbeatPeriod, Silence};
 pub use object::{
-    ApiToken, Arrival, Attachment, BackupRecord, BackupSettings, Backups, BadGenericResource,
-    Cluster, Config, Description, Edge, EndedRun, Endpoint, FloatingAddress, GenericResources,
-    GoodBackup, Kind, LeftTies, LoadState, Manager, Meta, Move, MoveFailure, MoveProgress,
-    MoveState, Network, Node, NodeContainers, NodeCopy, NodeData, NodeState, NodeStatus,
-    NodeVolumes, Object, Origin, Outcome, PortRule, Published, Reachability, Rebalance, Release,
-    RemovedService, Revision, Runs, STACK_LABEL, SavedRevision, Secret, Service, Slot,
-    StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored, Table, Takeover, Task,
-    TaskEndings, TaskMove, TaskState, TaskStatus, Tie, TokenRole, TunnelEnd, Uncovered,
-    UnnamedVolumes, Update, UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport,
-    VolumeUser, stack_of,
+    Alert, AlertFormat, AlertMessages, AlertPurpose, Announcement, ApiToken, Arrival, Attachment,
+    BackupRecord, BackupSettings, Backups, BadGenericResource, Cluster, Config, Delivery,
+    Description, Disk, DiskState, Edge, EndedRun, EndingSeries, Endpoint, FloatingAddress,
+    GenericResources, GoodBackup, Kind, LeftTies, LoadState, Manager, Meta, Move, MoveFailure,
+    MoveProgress, MoveState, Network, Node, NodeContainers, NodeCopy, NodeData, NodeState,
+    NodeStatus, NodeVolumes, Object, Origin, Outcome, PortRule, ProblemRecord, Published,
+    Reachability, Rebalance, Release, RemovedService, Revision, Runs, STACK_LABEL, SavedRevision,
+    Secret, Service, Slot, StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored,
+    Table, Takeover, Task, TaskEndings, TaskMove, TaskState, TaskStatus, Tie, TokenRole, TunnelEnd,
+    Uncovered, UnnamedVolumes, Update, UpdateState, Vip, Volume, VolumeEvent, VolumeFiles,
+    VolumeReport, VolumeUser, stack_of,
 };
 pub use rebalancer::{RebalancePlan, Unmovable};
 pub use releases::verdict::has_job_failed;

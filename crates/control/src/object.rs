@@ -1,6 +1,8 @@
 //! Objects of the replicated state.
 
+mod alert;
 mod backup;
+mod disk;
 mod edge;
 mod generic;
 mod network;
@@ -26,9 +28,13 @@ use model::Id;
 use model::spec::{ClusterSpec, ConfigSpec, SecretSpec};
 use serde::{Deserialize, Serialize};
 
+pub use alert::{
+    Alert, AlertFormat, AlertMessages, AlertPurpose, Announcement, Delivery, ProblemRecord,
+};
 pub use backup::{
     BackupRecord, BackupSettings, Backups, GoodBackup, LoadState, NodeData, Uncovered,
 };
+pub use disk::{Disk, DiskState};
 pub use edge::{Edge, FloatingAddress};
 pub use generic::{BadGenericResource, GenericResources};
 pub use network::Network;
@@ -42,7 +48,7 @@ pub use service::{
 pub use stack::{STACK_LABEL, StackHistory, StackHold, stack_of};
 pub use standalone::{NodeContainers, StandaloneContainer, StandalonePort};
 pub use takeover::Takeover;
-pub use task::{Attachment, Slot, Task, TaskEndings, TaskState, TaskStatus};
+pub use task::{Attachment, EndingSeries, Slot, Task, TaskEndings, TaskState, TaskStatus};
 pub(crate) use task::{is_placed, is_wanted};
 pub use tie::{LeftTies, Tie};
 pub use token::{ApiToken, TokenRole};
@@ -269,6 +275,10 @@ objects! {
     NodeData node_data "data" |data| Some(&data.name);
     /// The record of `netctl migrate`.
     Takeover takeovers "takeover" |_| None;
+    /// A receiver of alerts.
+    Alert alerts "alert" |alert| Some(&alert.name);
+    /// The beginning of a problem, and the alerts about it.
+    ProblemRecord problems "problem" |_| None;
 }
 
 impl Object {

@@ -3,6 +3,7 @@
 //! Equal tasks of one service are placed as a group: [`fit`] excludes nodes, and [`ranking`] picks the best one for
 //! each task. Tasks of global services have a node already, which only has to fit.
 
+mod avoidance;
 mod balance;
 mod failures;
 mod fit;
@@ -400,7 +401,7 @@ pub(crate) fn node_for_all(
             .filter(|(to, _)| *to == node)
             .map(|(_, it)| it);
         coming.clone().for_each(|it| host.take(it));
-        let rank = host.rank();
+        let rank = (host.avoided, host.rank());
         let is_available = host.is_open && host.node.status.state == NodeState::Ready;
         let mut reason = (!is_available).then(|| "1 node not available for new tasks".to_owned());
         for (index, task) in tasks.iter().enumerate() {

@@ -203,6 +203,17 @@ pub(crate) fn node(number: u128) -> Node {
     }
 }
 
+/// A disk without a limit of inodes.
+pub(crate) fn disk(mebibytes: u64, free_mebibytes: u64) -> crate::Disk {
+    crate::Disk {
+        directory: "/var/lib/netd/my default".to_owned(),
+        bytes: mebibytes << 20,
+        free_bytes: free_mebibytes << 20,
+        inodes: 0,
+        free_inodes: 0,
+    }
+}
+
 /// A service with replicas of a task that sleeps.
 pub(crate) fn service(number: u128, name: &str, replicas: u64) -> Service {
     let mut spec = ServiceSpec::new(name.parse().unwrap(), &["sleep", "3600"]);

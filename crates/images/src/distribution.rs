@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, HeaderMap, HeaderValue};
 use http::{Method, StatusCode};
-use reqwest::{Client, Proxy, RequestBuilder, Response, Url};
+use reqwest::{Client, ClientBuilder, Proxy, RequestBuilder, Response, Url};
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
@@ -22,8 +22,9 @@ mod tls;
 
 use auth::Challenge;
 pub use auth::Credentials;
-pub use error::RegistryError;
-use proxy::{Proxies, is_loopback};
+pub use error::{RegistryError, retry_after};
+pub(crate) use proxy::Proxies;
+use proxy::is_loopback;
 
 /// Time after which a silent registry is given up.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -90,6 +91,20 @@ struct Connection {
     client: Client,
     /// `SCHEME://HOST/v2/REPOSITORY/`
     base: Url,
+}
+
+/// A client with the certificates of the host and of these directories. See [`tls::config`] for `insecure`.
+pub(crate) fn client_builder(
+    directories: &[PathBuf],
+    insecure: Option<&[String]>,
+    proxies: Arc<Proxies>,
+) -> Result<ClientBuilder> {
+    Ok(Client::builder()
+        .tls_backend_preconfigured(tls::config(directories, insecure)?)
+        .proxy(Proxy::custom(move |url| proxies.select(url)))
+        .connect_timeout(CONNECT_TIMEOUT)
+        .referer(false)
+        .user_agent(concat!("netd/", env!("CARGO_PKG_VERSION"))))
 }
 
 /// Attempts at one transfer.
@@ -212,13 +227,7 @@ impl Session {
         let insecure = self.is_insecure().then_some(&*self.settings.insecure);
         let directories = self.settings.certificates.iter();
         let directories: Vec<_> = directories.map(|it| it.join(registry)).collect();
-        let proxies = self.proxies.clone();
-        let client = Client::builder()
-            .tls_backend_preconfigured(tls::config(&directories, insecure)?)
-            .proxy(Proxy::custom(move |url| proxies.select(url)))
-            .connect_timeout(CONNECT_TIMEOUT)
-            .referer(false)
-            .user_agent(concat!("netd/", env!("CARGO_PKG_VERSION")));
+        let client = client_builder(&directories, insecure, self.proxies.clone())?;
         let client = client.build().map_err(RegistryError::Client)?;
         let host = if registry == DOCKER_HUB {
             DOCKER_HUB_HOST

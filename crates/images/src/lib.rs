@@ -26,6 +26,7 @@ mod layout;
 mod member;
 mod name;
 mod outline;
+pub mod outside;
 mod peer;
 mod platform;
 mod push;

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::{Duration, SystemTime};
 
-use control::Description;
+use control::{Description, Disk};
 use ipnetwork::IpNetwork;
+use model::HostNetworks;
 use model::spec::Platform;
-use model::{Failure, HostNetworks};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
 use super::NodeContext;
 use super::encryption::tunnel_end;
-use node::agent::{AssignedObject, State};
+use node::agent::State;
 
 const BILLION: u64 = 1_000_000_000;
 /// Time between two observations of the host's addresses and routes.
@@ -41,6 +41,10 @@ pub(super) struct Observed {
     is_shutting_down: bool,
     /// Reasons why single objects fail on this node.
     rejections: String,
+    /// Other faults, with which the node takes tasks.
+    faults: String,
+    /// The last measurement that was worth a report.
+    pub(super) disk: Option<Disk>,
     /// The name of the host's firewall.
     firewall: Option<String>,
     /// How often the node's key of the tunnel has changed.
@@ -80,6 +84,10 @@ impl NodeContext {
             .advertising(address);
         description.set_generic_resources(&self.managed.generic_resources);
         description.set_rejections(&observed.rejections);
+        description.set_faults(&observed.faults);
+        if let Some(disk) = &observed.disk {
+            description.set_disk(disk);
+        }
         description.set_runtime(&observed.runtime.0);
         description.set_firewall(observed.firewall);
         let implementation = observed.tunnel.clone().and_then(Result::ok);
@@ -106,7 +114,7 @@ impl NodeContext {
         }
     }
 
-    /// Observes the host's addresses, routes and resolvers.
+    /// Observes the host's addresses, routes, resolvers and disks.
     pub(super) async fn observe_host(&self) {
         let prefixes = match dataplane::host_prefixes().await {
             Ok(prefixes) => prefixes,
@@ -120,7 +128,14 @@ impl NodeContext {
         let resolvers = chosen.chain(RESOLVERS.into_iter().flat_map(resolvers));
         let prefixes = prefixes.into_iter().chain(resolvers.map(IpNetwork::from));
         let host = HostNetworks::new(prefixes);
-        self.update(|it| it.host = Arc::new(host));
+        let disk = super::disk::fullest(&self.config.state_dir);
+        self.update(|observed| {
+            observed.host = Arc::new(host);
+            let both = disk.as_ref().zip(observed.disk.as_ref());
+            if both.is_none_or(|(measured, reported)| measured.outdates(reported)) {
+                observed.disk = disk;
+            }
+        });
     }
 
     /// Asks the OCI runtime for its version, if its file has changed.
@@ -169,7 +184,15 @@ pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receive
         let failure = state.failure.clone();
         // A pass that has only minor problems leaves no report.
         let has_passed = state.applied.is_some() || !state.problems.is_empty();
+        let store = context
+            .registration
+            .borrow()
+            .as_ref()
+            .and_then(swim::Registration::problem);
+        let minor = state.problems.iter().filter(|_| failure.is_empty());
+        let faults = Vec::from_iter(minor.map(|problem| problem.message.clone()).chain(store));
         context.update(|it| {
+            it.faults = summary(&faults);
             it.is_loaded |= has_passed && failure.is_empty();
             it.is_shutting_down = *shutdown.borrow();
             it.rejections = summary(&state.rejections);
@@ -201,18 +224,18 @@ pub(super) async fn observe(context: Arc<NodeContext>, mut agent: watch::Receive
     }
 }
 
-/// The first rejections, and the number of the others: a description has a limited size.
-fn summary(rejections: &[Failure<AssignedObject>]) -> String {
+/// The first failures, and the number of the others: a description has a limited size.
+fn summary<T: ToString>(failures: &[T]) -> String {
     const SHOWN: usize = 3;
     const MAX_TEXT: usize = 512;
-    let text = |rejection: &Failure<AssignedObject>| {
-        let mut text = rejection.to_string();
+    let text = |failure: &T| {
+        let mut text = failure.to_string();
         text.truncate(text.floor_char_boundary(MAX_TEXT));
         text
     };
-    let mut texts: Vec<_> = rejections.iter().take(SHOWN).map(text).collect();
-    if rejections.len() > SHOWN {
-        let more = rejections.len() - SHOWN;
+    let mut texts: Vec<_> = failures.iter().take(SHOWN).map(text).collect();
+    if failures.len() > SHOWN {
+        let more = failures.len() - SHOWN;
         texts.push(format!("and {more} more: see `netctl status` on the node"));
     }
     texts.join("; ")
@@ -240,6 +263,9 @@ fn architecture() -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use model::Failure;
+    use node::agent::AssignedObject;
+
     use super::*;
 
     #[test]
@@ -254,6 +280,6 @@ mod tests {
         let text = summary(&vec![rejection; 2000]);
         assert!(text.starts_with("service web: no room") && text.contains("and 1997 more"));
         assert!(text.len() < 2000);
-        assert_eq!(summary(&[]), "");
+        assert_eq!(summary::<String>(&[]), "");
     }
 }

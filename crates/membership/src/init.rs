@@ -10,7 +10,7 @@ use control::backups::{self, RestoreSource};
 use control::ca::{CaKey, Signer, Signing, Trust, UnlockKey};
 use control::command::{
     add_node, create_cluster, forget_returned, register_manager, remove_address, remove_all_tokens,
-    remove_other_managers, reset_other_nodes,
+    remove_other_managers, reset_other_nodes, suspend_alerts,
 };
 use control::{Cluster, Description, Draft, Manager, Node, Reachability};
 use model::Id;
@@ -193,6 +193,7 @@ async fn restore_log(
             remove_other_managers(&mut draft, identity.node).ok()?;
             reset_other_nodes(&mut draft, identity.node);
             remove_all_tokens(&mut draft);
+            suspend_alerts(&mut draft);
             backups::inherit(&mut draft, &old, request.source.as_ref());
             for address in request.used_addresses {
                 remove_address(&mut draft, address).ok()?;

@@ -13,6 +13,7 @@
 mod address;
 mod blobs;
 mod description;
+mod disk;
 mod dispatcher;
 mod encryption;
 mod error;
@@ -83,6 +84,7 @@ pub struct Membership {
     rotation: Arc<KeyRotation>,
     tunnel: watch::Receiver<TunnelStatus>,
     registration: watch::Receiver<Option<swim::Registration>>,
+    observed: watch::Receiver<Option<Observed>>,
     settings: Arc<Managed>,
     image_copies: image_copies::Coordinator,
 }
@@ -235,6 +237,7 @@ pub fn start(
             rotation: context.rotation.clone(),
             tunnel: context.tunnel_status.subscribe(),
             registration: context.registration.subscribe(),
+            observed: context.observed.subscribe(),
             settings: Arc::new(context.managed.clone()),
             image_copies: context.image_copies.clone(),
         },
@@ -260,6 +263,11 @@ impl Membership {
         state: &control::State,
     ) -> Result<Vec<rpc::ImageCopy>, Id> {
         self.image_copies.without_registry(state)
+    }
+
+    /// The fullest disk of the state directory, as this node reports it to managers.
+    pub fn disk(&self) -> Option<control::Disk> {
+        self.observed.borrow().as_ref()?.disk.clone()
     }
 
     /// Status of the encrypted underlay.

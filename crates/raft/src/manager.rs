@@ -168,6 +168,12 @@ impl Manager {
         self.log.events()
     }
 
+    /// Whether this manager is the leader, or has just heard from the leader.
+    #[must_use]
+    pub fn has_leader(&self) -> bool {
+        self.log.has_leader()
+    }
+
     /// Whether this manager is the leader.
     pub fn leads(&self) -> bool {
         self.log.leadership().borrow().is_leader()

@@ -1,15 +1,17 @@
-use api::{Finding, Verdict};
+use api::{Finding, MemberState, Verdict};
+use control::problems::Code;
 use model::{Carrier, NodeName};
 use topology::Node;
 
 use super::names::Names;
 use super::refusal::Refusal;
 use super::{encryption, public_addresses, status};
-use crate::Handle;
+use crate::managed::problems;
+use crate::{Handle, ThisNode};
 use node::agent::{self, Unanswered};
 
 /// Checks take as long as other nodes are waited for: they run beside everything else.
-pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
+pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Finding>, Refusal> {
     let state = agent.state.borrow().clone();
     let subject = agent.live.subject().await?;
     // The other checks report a data plane that does not answer.
@@ -40,6 +42,7 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
     {
         found.retain(|it| !["underlay", "forwarding"].contains(&it.check));
     }
+    let of_cluster = of_cluster(agent).await?;
     let names = Names::new(state.topology.as_deref());
     let membership = status::membership(agent);
     let store = status::store(agent).map(|it| Finding {
@@ -53,16 +56,17 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
         .chain([containers])
         .chain(builds)
         .chain(crate::certificates::check(agent))
-        .chain(stuck_volumes(agent))
-        .chain(contested_volumes(agent))
-        .chain(upkeep(agent))
-        .chain(floating_addresses(agent))
+        .chain(disk(agent))
+        .chain(of_cluster)
         .chain(carriers(&state))
         .chain(encryption::check(agent))
         .chain(bypasses)
         .chain(public_addresses::check(agent))
         .chain(found.into_iter().map(|it| finding(&names, it)));
+    let mut findings = Vec::from_iter(findings);
+    explain_dead_nodes(agent, &mut findings).await;
     let numbered = findings
+        .into_iter()
         .zip(1..)
         .map(|(finding, number): (_, u32)| Finding {
             id: number.to_string(),
@@ -71,30 +75,37 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<Finding>, Refusal> {
     Ok(numbered.collect())
 }
 
-/// On a manager, the backups, and the scheduled jobs that fail or are late.
-fn upkeep(agent: &Handle) -> Vec<Finding> {
-    let Some((state, now)) = agent
-        .manager
-        .borrow()
-        .as_ref()
-        .map(|it| (it.state(), it.now()))
-    else {
-        return Vec::new();
+/// On a manager, the problems of the cluster and the ages of backups. The checks of this host cover its own disk and faults.
+async fn of_cluster(agent: &ThisNode) -> Result<Vec<Finding>, Refusal> {
+    let Ok(manager) = agent.manager() else {
+        return Ok(floating_addresses(agent)
+            .chain(stuck_volumes(agent))
+            .collect());
     };
-    let jobs = state.all::<control::Service>().filter_map(|it| {
-        let (reason, remedy) = control::trouble::of_runs(&state, it, now)?;
-        Some(Finding {
-            verdict: Verdict::Warn,
-            ..failed(
-                "schedule",
-                it.spec.name.as_str(),
-                reason,
-                format!("see `{remedy}`"),
-            )
-        })
+    let isolation = problems::confirm_quorum(agent, &manager).await;
+    let own = agent.state.borrow().node.to_string();
+    let mut all = problems::find(agent, &manager, isolation).await?;
+    all.retain(|problem| {
+        ![Code::DiskFull, Code::NodeFault].contains(&problem.code) || problem.object != own
     });
-    jobs.chain(crate::managed::backup::status::findings(&state))
-        .collect()
+    let findings = all.into_iter().map(|problem| {
+        // `netctl cluster upgrade` stops at a check that fails, and judges nodes and services by itself.
+        let (name, verdict) = match problem.code.topic() {
+            "backup" => ("backup", Verdict::Fail),
+            "move" => ("drain", Verdict::Fail),
+            "copy" => ("volume", Verdict::Fail),
+            "address" => ("floating-address", Verdict::Fail),
+            _ => (problem.code.name(), Verdict::Warn),
+        };
+        let place = problem.next_on.map(|node| format!(" on {node}"));
+        let advice = format!("run `{}`{}", problem.next, place.unwrap_or_default());
+        Finding {
+            verdict,
+            ..failed(name, &problem.object, problem.cause, advice)
+        }
+    });
+    let backups = crate::managed::backup::status::findings(&manager.state());
+    Ok(findings.chain(backups).collect())
 }
 
 fn floating_addresses(agent: &Handle) -> impl Iterator<Item = Finding> {
@@ -106,87 +117,53 @@ fn floating_addresses(agent: &Handle) -> impl Iterator<Item = Finding> {
         })
 }
 
-/// On a manager, the volumes of which another node has shown a valid copy, as after a restore.
-fn contested_volumes(agent: &Handle) -> Vec<Finding> {
-    let Some(state) = agent.manager.borrow().as_ref().map(raft::Manager::state) else {
-        return Vec::new();
-    };
-    let finding = |volume: &control::Volume| {
-        let mut services = state.all::<control::Service>().filter(|it| {
-            let is_own = |path: &String| {
-                control::unnamed_volume(it.spec.name.as_str(), it.volume_holder(), path)
-                    == volume.name
-            };
-            volume.is_restored
-                && control::may_have(it, &volume.name)
-                && !it.unnamed_volumes.iter().any(is_own)
-        });
-        if let Some(service) = services.next() {
-            let message = format!(
-                "this volume may have newer files of {} than the volumes in the backup",
-                service.spec.name
-            );
-            return Some(failed(
-                "volume",
-                &volume.name,
-                message,
-                "to use these files, mount the volume by its name; otherwise remove the volume"
-                    .to_owned(),
-            ));
-        }
-        let (name, other) = (
-            &volume.name,
-            state.get::<control::Node>(volume.contender?.node)?,
-        );
-        let message = format!(
-            "{} has another copy than the owner {}: netd cannot tell which of the two copies is newer",
-            other.description.hostname,
-            state.node_name(volume.owner?)
-        );
-        Some(failed(
-            "volume",
-            name,
-            message,
-            format!("compare the copies, and pick one with `netctl volume recover {name} NODE`"),
-        ))
-    };
-    state
-        .all::<control::Volume>()
-        .filter_map(|it| finding(it))
-        .collect()
-}
-
-/// Drains that are stuck: on a manager those of all nodes, elsewhere that of this one.
+/// On a worker, the volumes that keep its drain from ending.
 fn stuck_volumes(agent: &Handle) -> Vec<Finding> {
-    let finding = |node: &control::Node, message| {
-        let advice =
-            "remove the cause and repeat the drain, or use `netctl volume move`".to_owned();
-        failed("drain", &node.description.hostname, message, advice)
-    };
-    if let Some(state) = agent.manager.borrow().as_ref().map(raft::Manager::state) {
-        let stuck = |node| crate::managed::volume::stuck_on(&state, node);
-        let nodes = state.all::<control::Node>();
-        return nodes
-            .flat_map(|node| stuck(node.id).into_iter().map(|it| finding(node, it)))
-            .collect();
-    }
     let assignment = agent.containers.assigned().get();
     let mut nodes = assignment.all::<control::Node>();
-    let drained = nodes.find(|it| it.spec.availability == model::spec::Availability::Drain);
+    let drained = nodes.find(|node| node.spec.availability == model::spec::Availability::Drain);
     let used = assignment
         .volumes()
-        .filter(|it| it.moving.is_none() && !it.users.is_empty());
-    let stuck = used.filter_map(|it| {
-        Some(finding(
-            drained?,
-            format!(
-                "volume {} cannot leave: {}",
-                it.name,
-                it.failure.as_ref()?.reason
-            ),
+        .filter(|volume| volume.moving.is_none() && !volume.users.is_empty());
+    let stuck = used.filter_map(|volume| {
+        let reason = &volume.failure.as_ref()?.reason;
+        Some(failed(
+            "drain",
+            &drained?.description.hostname,
+            format!("volume {} cannot leave: {reason}", volume.name),
+            "remove the cause and repeat the drain, or use `netctl volume move`".to_owned(),
         ))
     });
     stuck.collect()
+}
+
+fn disk(agent: &Handle) -> Option<Finding> {
+    let (verdict, advice) = match status::full_disk(agent) {
+        Some(problem) => (Verdict::Warn, problem.needed),
+        None => (Verdict::Ok, String::new()),
+    };
+    Some(Finding {
+        verdict,
+        ..failed("disk", "", status::disk(agent)?.describe(), advice)
+    })
+}
+
+/// A node that gossip has lost answers on no port. So the advice to open the ports of tunnels would mislead.
+async fn explain_dead_nodes(agent: &Handle, findings: &mut [Finding]) {
+    let mut members = crate::member::list(agent).await.unwrap_or_default();
+    members.retain(|member| matches!(member.state, MemberState::Dead | MemberState::Left));
+    let of_tunnels = findings.iter_mut().filter(|finding| {
+        finding.verdict == Verdict::Fail && ["tunnel", "encryption"].contains(&&*finding.name)
+    });
+    for finding in of_tunnels {
+        if members.iter().any(|member| member.name == finding.about) {
+            finding.message = format!(
+                "{} is down: it does not answer gossip either",
+                finding.about
+            );
+            "start the node, or repair the network to it".clone_into(&mut finding.advice);
+        }
+    }
 }
 
 fn finding(names: &Names<'_>, found: dataplane::Finding) -> Finding {

@@ -61,6 +61,7 @@ pub use build::remove_interrupted_builds;
 pub use certificates::requires_certificate_roles;
 pub use docker_cluster::{Strategy, cluster_router};
 pub use handle::{Handle, Parts};
+pub use managed::alerts::driver::run_alerts;
 pub use managed::backup::driver::run_backups;
 pub use server::{BindError, Server};
 pub use this_node::ThisNode;

@@ -5,6 +5,7 @@
 
 pub(crate) mod action;
 pub(crate) mod address;
+pub(crate) mod alerts;
 pub(crate) mod backup;
 pub(crate) mod block;
 pub(crate) mod changes;
@@ -22,6 +23,7 @@ pub(crate) mod overview;
 mod own_ports;
 pub(crate) mod policy;
 pub(crate) mod port_rule;
+pub(crate) mod problems;
 pub(crate) mod service;
 pub(crate) mod stack;
 mod state_file;

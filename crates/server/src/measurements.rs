@@ -65,6 +65,7 @@ pub(crate) async fn node(agent: &Handle) -> Result<NodeMetrics, Refusal> {
             .unwrap_or_default(),
         certificate_expiry: status.and_then(|it| it.certificate_expiry).map(timestamp),
         raft,
+        disk: crate::status::disk(agent).map(crate::managed::node::disk),
     })
 }
 

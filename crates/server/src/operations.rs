@@ -41,6 +41,9 @@ use crate::managed::address::{
     create as create_address, list as addresses, move_to as move_address, remove as remove_address,
     update as update_address,
 };
+use crate::managed::alerts::{
+    create as create_alert, list as alerts, remove as remove_alert, test as test_alert,
+};
 use crate::managed::backup::restore::volumes as restore_volumes;
 use crate::managed::backup::state::restore as restore_cluster;
 use crate::managed::backup::status::show as backup_status;
@@ -71,6 +74,7 @@ use crate::managed::node::{
 use crate::managed::overview::{node_work, show as overview};
 use crate::managed::policy::{denials, rules as policy_rules};
 use crate::managed::port_rule::change as change_port_rule;
+use crate::managed::problems::list as problems;
 use crate::managed::service::{
     create as create_service, list as list_services, plan as plan_service,
     restart as restart_service, roll_back, scale, show as service, update as update_service,
@@ -116,6 +120,9 @@ use crate::volume::{
 /// The name of the object of an operation, from its arguments.
 macro_rules! object {
     (create_service json $spec:ident) => {
+        Some(&*$spec.name)
+    };
+    (create_alert json $spec:ident) => {
         Some(&*$spec.name)
     };
     (create_data json $spec:ident) => {

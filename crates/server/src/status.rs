@@ -54,6 +54,7 @@ pub(crate) async fn show(agent: &ThisNode) -> Result<Status, Refusal> {
             .chain(rejections(&state))
             .chain(membership(agent))
             .chain(store(agent))
+            .chain(full_disk(agent))
             .collect(),
         audit: audit(&state.audit),
         counts: counts(&state, &kernel),
@@ -188,6 +189,20 @@ pub(super) fn store(agent: &Handle) -> Option<Problem> {
         message: message?,
         needed: "repair the store, or join new nodes by address; running nodes do not need it"
             .to_owned(),
+    })
+}
+
+pub(super) fn disk(agent: &Handle) -> Option<control::Disk> {
+    agent.membership.as_ref()?.disk()
+}
+
+/// The problem that managers list for this node's disk.
+pub(super) fn full_disk(agent: &Handle) -> Option<Problem> {
+    let disk = disk(agent).filter(|disk| disk.state() != control::DiskState::Good)?;
+    Some(Problem {
+        code: control::problems::Code::DiskFull.name().to_owned(),
+        message: disk.describe(),
+        needed: "free some space: `netctl image prune --all` removes the unused images".to_owned(),
     })
 }
 

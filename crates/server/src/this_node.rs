@@ -38,6 +38,10 @@ pub struct ThisNode {
     pub(crate) catalogs: Arc<Mutex<BTreeMap<CatalogAddresses, SharedCatalog>>>,
     /// Shared by all tabs of the UI and all scrapes of metrics.
     pub(crate) summaries: Arc<Mutex<Summaries>>,
+    /// Shared by all readers of the problems.
+    pub(crate) problems: Arc<Mutex<control::problems::Tracker>>,
+    /// The time since which this node's manager has no leader.
+    pub(crate) quorum_lost: watch::Sender<Option<control::Time>>,
     /// Whether a manager answers from its own state, without a quorum.
     pub(crate) allows_stale: bool,
 }
@@ -51,6 +55,8 @@ impl ThisNode {
             agent,
             catalogs: Arc::default(),
             summaries: Arc::default(),
+            problems: Arc::default(),
+            quorum_lost: watch::Sender::default(),
             allows_stale: false,
         }
     }

@@ -12,28 +12,12 @@ pub(crate) struct PastLog {
     task: String,
     /// Lines of each task; all without it.
     tail: Option<u64>,
-    /// Whether only the service's last task that has failed is meant.
-    #[serde(default)]
-    crash: bool,
 }
 
 pub(crate) async fn past(
     api: &dyn NodeApi,
-    mut wanted: PastLog,
+    wanted: PastLog,
 ) -> Result<Feed<LogEvent>, ClientError> {
-    if wanted.crash {
-        let tasks = api
-            .tasks_of(&api.service(&wanted.service).await?.id)
-            .await?;
-        let Some(last) = tasks
-            .into_iter()
-            .filter(|it| it.state == "failed")
-            .max_by_key(|it| it.since)
-        else {
-            return Ok(Feed::new(1).1);
-        };
-        wanted.task = last.id;
-    }
     open(
         api,
         (&wanted.service, &wanted.task),

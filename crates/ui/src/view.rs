@@ -150,11 +150,7 @@ impl Tab {
                     .task_container(&it.task));
                 self.add_usage_and_logs();
             }
-            Screen::Now => {
-                let of_netd = |it: &Event| it.kind == "netd";
-                part!(self, "status", SLOW, of_netd, |api, _| api.status());
-                self.add_history(FEW_EVENTS);
-            }
+            Screen::Now => self.add_history(FEW_EVENTS),
             Screen::Service => {
                 part!(self, "service", SLOW, of_service.clone(), |api, it| api
                     .service(&it.service));

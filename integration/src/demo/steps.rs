@@ -1,5 +1,6 @@
 //! The steps of the demo, in order.
 
+mod alerts;
 mod encryption;
 mod failures;
 mod policy;
@@ -60,6 +61,7 @@ pub(super) fn run_all(session: &mut Session) -> Result<()> {
     under_load::drain(session)?;
     failures::fail_leader(session)?;
     failures::fail_node(session)?;
+    alerts::show(session)?;
     inspect(session)?;
     let file = stack::deploy(session)?;
     policy::show(session, &file)?;

@@ -44,6 +44,16 @@ mod long {
 }
 
 #[test]
+fn the_next_command_of_each_problem_works() -> Result<()> {
+    run("problems/kinds")
+}
+
+#[test]
+fn alerts_outlast_a_failing_receiver_the_leader_and_the_quorum() -> Result<()> {
+    run("problems/alerts")
+}
+
+#[test]
 fn python_library_works() -> Result<()> {
     run("python")
 }

@@ -173,3 +173,16 @@ outside_address() {
 daemon() {
     "$PROGRAMS/netd-lab" "$1" --name "$LAB" "$2" >/dev/null
 }
+
+# leads_on CODE OBJECT [ARGUMENT]...: waits for a problem, and runs its next command on the node that the problem names, or else on
+# $MANAGER or n1. A command that reports a fault may exit with 1, but none may fail with an error.
+leads_on() {
+    local node next status=0 manager=${MANAGER:-n1}
+    local template="{{if and (eq .Code \"$1\") (eq .Object \"$2\")}}{{or .NextOn \"$manager\"}} {{.Next}}{{end}}"
+    # The list exits with 1.
+    find_problem() { { "$PROGRAMS/netctl" --socket "$manager.sock" problems --format "$template" || true; } | grep . >next.line; }
+    (eventually find_problem) || fail "no problem $1 of $2: $("$PROGRAMS/netctl" --socket "$manager.sock" problems 2>&1)"
+    read -r node next <next.line
+    NETD_HOST=$PWD/$node.sock PATH=$PROGRAMS:$PATH timeout "$PATIENCE" sh -c "$next ${*:3}" &>next.out || status=$?
+    ((status <= 1)) && ! grep -q '^netctl: error' next.out || fail "$1: $next: status $status: $(<next.out)"
+}

@@ -12,7 +12,10 @@ const GROUPS: [(&str, &str); 7] = [
     ("Applications", "stack service task secret config volume"),
     ("Containers", "run exec stats top container image"),
     ("Network", "network policy address block port watch"),
-    ("Monitoring", "ui events status traffic doctor"),
+    (
+        "Monitoring",
+        "problems alert ui events status traffic doctor",
+    ),
     (
         "Diagnosis of the network",
         "trace vip endpoint flow drop dns member convergence key",

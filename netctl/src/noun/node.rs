@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use api::Timestamp;
-use api::cluster::{Labels, Node, NodeSpec, Role};
+use api::cluster::{Disk, Labels, Node, NodeSpec, Role};
 
 use crate::cell;
 use crate::output::{Row, Shown, Width, align};
@@ -32,6 +32,7 @@ impl Shown for Node {
             created: None,
             updated: None,
             generic_resources: vec!["ssd=2".to_owned()],
+            disk: Some(Disk::default()),
         }
     }
 }
@@ -45,10 +46,13 @@ impl Row for Node {
         "MANAGER STATUS",
         "ADDRESS",
         "VERSION",
+        "DISK",
+        "INODES",
         "MESSAGE",
     ];
 
     fn cells(&self, width: Width) -> Vec<String> {
+        let disk = self.disk.clone().unwrap_or_default();
         vec![
             cell::id(&self.id, width),
             self.name.clone(),
@@ -57,6 +61,8 @@ impl Row for Node {
             cell::text(&self.manager_status),
             self.address.to_string(),
             cell::text(&self.engine_version),
+            used(disk.free_bytes, disk.bytes),
+            used(disk.free_inodes, disk.inodes),
             cell::text(&self.message),
         ]
     }
@@ -64,6 +70,12 @@ impl Row for Node {
     fn reference(&self) -> String {
         self.id.clone()
     }
+}
+
+/// The used part, rounded up as by df(1).
+fn used(free: u64, all: u64) -> String {
+    let percent = (u128::from(free) * 100).checked_div(all.into());
+    cell::optional(percent.map(|free| format!("{}%", 100_u128.saturating_sub(free))))
 }
 
 /// Describes one node.
@@ -76,6 +88,13 @@ pub(crate) fn describe(node: &Node) -> Vec<String> {
         node.nano_cpus / 1_000_000_000,
         node.nano_cpus / 10_000_000 % 100,
     );
+    let disk = node.disk.as_ref().map(|disk| {
+        let (free, all) = (cell::bytes(disk.free_bytes), cell::bytes(disk.bytes));
+        format!(
+            "{free} of {all} and {} of {} inodes are free in {}",
+            disk.free_inodes, disk.inodes, disk.directory
+        )
+    });
     align(&[
         format!("ID:\t{}", node.id),
         format!("Hostname:\t{}", node.name),
@@ -90,6 +109,7 @@ pub(crate) fn describe(node: &Node) -> Vec<String> {
         format!("Platform:\t{}", node.platform),
         format!("Processors:\t{whole}.{part:02}"),
         format!("Memory:\t{}", cell::bytes(node.memory_bytes)),
+        format!("Disk:\t{}", cell::optional(disk)),
         format!("Resources:\t{}", cell::list(&node.generic_resources)),
         format!("Engine labels:\t{}", list(&node.engine_labels)),
         format!("Host networks:\t{}", cell::list(&node.host_networks)),

@@ -113,6 +113,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     docker.serve(this_node.clone(), &others);
     discovery.serve(&this_node);
     server::remove_interrupted_builds(&this_node);
+    tokio::spawn(server::run_alerts(this_node.clone()));
     tokio::spawn(server::run_backups(this_node.clone()));
     // Whichever way the sender goes, serving is over.
     let mut serving = tokio::spawn(server.serve(this_node, async { drop(stopped.await) }));

@@ -269,6 +269,7 @@ const LAYERS: &[Layer] = &[
         package: "netd-server",
         ours: &[
             "netd-migrate",
+            "netd-tick",
             "netd-api",
             "netd-backup",
             "netd-catalog",

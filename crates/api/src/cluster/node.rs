@@ -61,6 +61,25 @@ pub struct Node {
     /// Its generic resources: `ssd=2` for a count, `gpu=UUID1` for each name.
     #[serde(default)]
     pub generic_resources: Vec<String>,
+    /// Its disk; `null` until it has reported that.
+    #[serde(default)]
+    pub disk: Option<Disk>,
+}
+
+/// The fullest disk of a node's state directory. The node reports it again when the free space has changed by 2 %.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Disk {
+    /// The directory that is on it.
+    pub directory: String,
+    /// Its size, without the blocks that are reserved for root.
+    pub bytes: u64,
+    /// The unused part of that.
+    pub free_bytes: u64,
+    /// Its inodes; 0 if their number is not fixed.
+    pub inodes: u64,
+    /// The unused ones.
+    pub free_inodes: u64,
 }
 
 /// What managers want of a node.

@@ -29,6 +29,8 @@ pub(super) fn of(state: &State, (kind, id): Holder) -> Vec<Claim> {
         | Kind::PortRule
         | Kind::LeftTies
         | Kind::Takeover
+        | Kind::Alert
+        | Kind::ProblemRecord
         | Kind::NodeData
         | Kind::Edge
         | Kind::NodeContainers

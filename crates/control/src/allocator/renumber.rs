@@ -223,6 +223,8 @@ fn move_user(
         | Kind::PortRule
         | Kind::LeftTies
         | Kind::Takeover
+        | Kind::Alert
+        | Kind::ProblemRecord
         | Kind::NodeData
         | Kind::Edge
         | Kind::NodeContainers

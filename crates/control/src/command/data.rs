@@ -49,6 +49,7 @@ pub fn update_secret(
 pub fn remove_secret(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
     check_unused::<Secret>(draft, id, |process| &process.secrets)?;
     super::upkeep::check_secret_removal(draft, id)?;
+    super::alert::check_secret_removal(draft, id)?;
     draft.remove::<Secret>(id);
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Errors of commands.
 
 mod address;
+mod alert;
 mod edge;
 mod stack;
 mod upkeep;
@@ -11,6 +12,7 @@ use model::spec::{BadCluster, BadConfig, BadDataName, BadNetwork, BadSecret, Bad
 use model::{BadName, Family, Id, Port, PublishMode, ServiceName};
 
 pub use self::address::BadAddress;
+pub use self::alert::AlertRefusal;
 pub use self::edge::BadEdge;
 pub use self::stack::StackRefusal;
 pub use self::upkeep::UpkeepRefusal;
@@ -54,6 +56,8 @@ pub enum CommandError {
     Schedule(#[from] crate::schedule::BadSchedule),
     #[error(transparent)]
     Upkeep(#[from] UpkeepRefusal),
+    #[error(transparent)]
+    Alert(#[from] AlertRefusal),
     /// The token's name is invalid.
     #[error(transparent)]
     TokenName(BadDataName),
@@ -369,6 +373,7 @@ impl CommandError {
             | Self::Secret(_)
             | Self::Config(_)
             | Self::TokenName(_)
+            | Self::Alert(_)
             | Self::Edge(_)
             | Self::ApiLabel(_)
             | Self::Schedule(_)

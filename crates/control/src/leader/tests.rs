@@ -2,6 +2,7 @@
 
 mod hiccups;
 mod index;
+mod problems;
 mod scale;
 mod upkeep;
 mod volumes;

@@ -7,7 +7,7 @@ use model::HostNetworks;
 use model::spec::Labels;
 use serde::{Deserialize, Serialize};
 
-use super::{Description, GenericResources};
+use super::{Description, Disk, GenericResources};
 use crate::time::Time;
 
 const PREFIX: &str = "netd.";
@@ -15,6 +15,8 @@ const ADDRESS: &str = "netd.address";
 const HOST_NETWORKS: &str = "netd.host-networks";
 const PROBLEM: &str = "netd.problem";
 const REJECTIONS: &str = "netd.rejections";
+const FAULTS: &str = "netd.faults";
+const DISK: &str = "netd.disk";
 const FORMAT: &str = "netd.format";
 const RUNTIME: &str = "netd.runtime";
 const FIREWALL: &str = "netd.firewall";
@@ -97,6 +99,30 @@ impl Description {
     #[must_use]
     pub fn rejections(&self) -> &str {
         self.labels.get(REJECTIONS).map_or("", String::as_str)
+    }
+
+    /// Adds the faults of the node's network that do not keep it from taking tasks.
+    pub fn set_faults(&mut self, text: &str) {
+        if !text.is_empty() {
+            self.labels.insert(FAULTS.to_owned(), text.to_owned());
+        }
+    }
+
+    /// Faults of the node's network that do not keep it from taking tasks; empty if there are none.
+    #[must_use]
+    pub fn faults(&self) -> &str {
+        self.labels.get(FAULTS).map_or("", String::as_str)
+    }
+
+    /// Adds the fullest disk of the node's state directory.
+    pub fn set_disk(&mut self, disk: &Disk) {
+        self.labels.insert(DISK.to_owned(), disk.to_string());
+    }
+
+    /// The fullest disk of the node's state directory; `None` for a node of 0.10.0.
+    #[must_use]
+    pub fn disk(&self) -> Option<Disk> {
+        self.labels.get(DISK)?.parse().ok()
     }
 
     /// Adds name and version of the program that starts containers.

@@ -1,8 +1,10 @@
 //! Tasks.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use model::Id;
 use model::spec::{ServiceSpec, TaskSpec};
@@ -204,6 +206,19 @@ pub struct TaskEndings {
     /// Status and generation of the task that has ended last.
     pub last: TaskStatus,
     pub generation: u64,
+    /// The slots whose tasks have lately ended unexpectedly, with that task's spec.
+    #[serde(default)]
+    pub series: BTreeMap<Slot, EndingSeries>,
+}
+
+/// Unexpected endings in one slot that have followed each other closely.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EndingSeries {
+    pub count: u64,
+    pub first: Time,
+    pub last: Time,
+    /// The longest time between two of them.
+    pub longest_gap: Duration,
 }
 
 /// States of a task in order: it never goes back. The numbers are Swarm's.

@@ -11,7 +11,7 @@ use model::Id;
 use super::fit::misfit;
 use super::node_info::{NodeInfo, NodeSet};
 use crate::constraint::label;
-use crate::object::{Node, Service, Task, TaskMove};
+use crate::object::{DiskState, Node, Service, Task, TaskMove};
 use crate::state::State;
 
 /// Most moves of one service in one plan.
@@ -96,8 +96,11 @@ fn next_move(
                 members().map(|it| hosts[it].of_service).sum::<u64>();
         }
         let rank = |it: &usize| hosts[*it].rank();
-        let fits =
-            |it: &usize| is_target(hosts[*it].node.id) && misfit(task, &hosts[*it]).is_none();
+        let fits = |it: &usize| {
+            is_target(hosts[*it].node.id)
+                && hosts[*it].avoided == DiskState::Good
+                && misfit(task, &hosts[*it]).is_none()
+        };
         sources.extend(
             members()
                 .filter(|it| is_source(hosts[*it].node.id))

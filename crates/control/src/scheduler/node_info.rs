@@ -8,11 +8,12 @@ use model::spec::{Availability, Resources};
 use model::subnet::{WIDE_GATEWAY_PREFIX, gateway_capacity};
 use model::{Id, Port, Protocol, PublishMode};
 
+use super::avoidance::Avoidance;
 use super::{is_placed, is_wanted};
 use crate::State;
 use crate::encryption::EncryptedNetworks;
 use crate::object::Table;
-use crate::object::{Network, Node, Task};
+use crate::object::{DiskState, Network, Node, Task};
 
 /// Free resources of a node.
 #[derive(Debug, PartialEq)]
@@ -68,6 +69,9 @@ pub(super) struct NodeInfo {
     pub(super) node: Arc<Node>,
     /// Whether it takes new tasks: it is neither drained nor paused.
     pub(super) is_open: bool,
+    avoidance: Avoidance,
+    /// How much it is avoided at present. Nodes that are avoided less come first, whatever their rank.
+    pub(super) avoided: DiskState,
     pub(super) room: Room,
     /// Ports published in host mode.
     pub(super) ports: BTreeSet<(Protocol, Port)>,
@@ -90,6 +94,7 @@ pub(super) type Rank = (u64, u64, u64);
 
 impl NodeInfo {
     fn new(
+        state: &State,
         node: &Arc<Node>,
         encrypted: &Arc<EncryptedNetworks>,
         internal: &Arc<BTreeSet<Id>>,
@@ -99,6 +104,8 @@ impl NodeInfo {
         Self {
             node: node.clone(),
             is_open: node.spec.availability == Availability::Active,
+            avoidance: Avoidance::of(state, node),
+            avoided: DiskState::Good,
             room: Room::of(node),
             ports: BTreeSet::new(),
             unreachable: if can_encrypt {
@@ -208,7 +215,7 @@ impl NodeSet {
             .chain(changed_keys(&self.nodes, &state.tables.nodes));
         for id in BTreeSet::from_iter(changed) {
             let info = state.get(id).map(|node| {
-                let mut info = NodeInfo::new(node, &self.encrypted, &self.internal);
+                let mut info = NodeInfo::new(state, node, &self.encrypted, &self.internal);
                 state
                     .tasks_on(id)
                     .filter(|it| is_placed(it))
@@ -220,6 +227,9 @@ impl NodeSet {
                 .binary_search_by_key(&id, |it| it.node.id)
                 .map_or_else(|it| it..it, |it| it..it + 1);
             self.all.splice(place, info);
+        }
+        for host in &mut self.all {
+            host.avoided = host.avoidance.at(state.time());
         }
         self.mark_counted(state);
     }

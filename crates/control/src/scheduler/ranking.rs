@@ -8,7 +8,10 @@ use model::Id;
 use super::fit::misfit;
 use super::node_info::{NodeInfo, Rank};
 use crate::constraint::label;
-use crate::object::Task;
+use crate::object::{DiskState, Task};
+
+/// The order of nodes, the best one first, and the index of a node.
+type Place = (DiskState, Rank, usize);
 
 /// Yields the best node for each of several equal tasks. A node comes as often as it has room.
 #[derive(Debug)]
@@ -26,7 +29,7 @@ struct Bucket {
     /// many tasks, whatever the number of its nodes.
     tasks: Vec<u64>,
     /// Nodes with room, the best one on top.
-    nodes: BinaryHeap<Reverse<(Rank, usize)>>,
+    nodes: BinaryHeap<Reverse<Place>>,
 }
 
 impl<'a> Ranking<'a> {
@@ -38,7 +41,7 @@ impl<'a> Ranking<'a> {
             let (tasks, nodes) = buckets.entry(values).or_default();
             *tasks += host.lasting();
             if misfit(task, host).is_none() {
-                nodes.push(Reverse((host.rank(), index)));
+                nodes.push(Reverse(place(host, index)));
             }
         }
         let bucket = |(values, (tasks, nodes)): (Vec<&str>, (u64, Vec<_>))| Bucket {
@@ -55,6 +58,17 @@ impl<'a> Ranking<'a> {
             buckets,
         }
     }
+}
+
+/// A node on which the service keeps failing is worse than any node that may have room.
+fn place(host: &NodeInfo, index: usize) -> Place {
+    let rank @ (failures, ..) = host.rank();
+    let avoided = if failures > 0 {
+        DiskState::Full
+    } else {
+        host.avoided
+    };
+    (avoided, rank, index)
 }
 
 /// Sums up `tasks` from its last element. Buckets are sorted by their values, so those that share the first few are
@@ -77,13 +91,12 @@ impl Iterator for Ranking<'_> {
     fn next(&mut self) -> Option<Id> {
         let buckets = self.buckets.iter().enumerate();
         let (best, _) = buckets.min_by(|(_, a), (_, b)| a.order().cmp(&b.order()))?;
-        let Reverse((_, index)) = self.buckets[best].nodes.pop()?;
+        let Reverse((.., index)) = self.buckets[best].nodes.pop()?;
         let host = &mut self.hosts[index];
         let node = host.node.id;
         host.take(self.task);
         if misfit(self.task, host).is_none() {
-            let place = Reverse((host.rank(), index));
-            self.buckets[best].nodes.push(place);
+            self.buckets[best].nodes.push(Reverse(place(host, index)));
         }
         self.count(best);
         self.buckets.retain(|bucket| !bucket.nodes.is_empty());
@@ -104,8 +117,8 @@ impl Ranking<'_> {
 }
 
 impl Bucket {
-    fn order(&self) -> (&[u64], Option<&(Rank, usize)>) {
+    fn order(&self) -> (Option<DiskState>, &[u64], Option<&Place>) {
         let best = self.nodes.peek().map(|Reverse(place)| place);
-        (&self.tasks, best)
+        (best.map(|(avoided, ..)| *avoided), &self.tasks, best)
     }
 }

@@ -134,6 +134,8 @@ pub(super) fn digests(object: &Object) -> Vec<u64> {
         | Object::TaskEndings(_)
         | Object::SavedRevision(_)
         | Object::PortRule(_)
+        | Object::Alert(_)
+        | Object::ProblemRecord(_)
         | Object::Takeover(_) => {}
     }
     all.sort_unstable();

@@ -46,6 +46,8 @@ impl Object {
             | Self::PortRule(_)
             | Self::LeftTies(_)
             | Self::NodeData(_)
+            | Self::Alert(_)
+            | Self::ProblemRecord(_)
             | Self::Takeover(_) => {}
             Self::TaskEndings(endings) => {
                 let endings = Arc::make_mut(endings);

@@ -126,8 +126,9 @@ impl RegistryError {
     }
 }
 
-/// Seconds or a date (RFC 9110 §10.2.3).
-fn retry_after(response: &Response) -> Option<Duration> {
+/// The pause that an answer asks for, in seconds or by a date (RFC 9110 §10.2.3).
+#[must_use]
+pub fn retry_after(response: &Response) -> Option<Duration> {
     let text = response.headers().get(RETRY_AFTER)?.to_str().ok()?;
     let date = || {
         let date = httpdate::parse_http_date(text).ok()?;

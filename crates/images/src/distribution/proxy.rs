@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::Url;
 
-pub(super) struct Proxies {
+pub(crate) struct Proxies {
     http: String,
     https: String,
     /// Applies `NO_PROXY`.
@@ -13,7 +13,7 @@ pub(super) struct Proxies {
 }
 
 impl Proxies {
-    pub(super) fn new(variable: impl Fn(&str) -> Option<String>) -> Self {
+    pub(crate) fn new(variable: impl Fn(&str) -> Option<String>) -> Self {
         let stated = |name: &str| variable(name).filter(|it| !it.is_empty());
         let either = |name: &str| stated(name).or_else(|| stated(&name.to_lowercase()));
         let [http, https] = ["HTTP_PROXY", "HTTPS_PROXY"].map(|name| {

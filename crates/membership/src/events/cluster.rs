@@ -124,6 +124,8 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
         | Object::SavedRevision(_)
         | Object::PortRule(_)
         | Object::LeftTies(_)
+        | Object::Alert(_)
+        | Object::ProblemRecord(_)
         | Object::Takeover(_)
         | Object::Edge(_)
         | Object::NodeContainers(_)

@@ -26,7 +26,7 @@ unfiltered! {
     ImageOutline, JoinTokens, KeyRotation, Member, Membership, Network, NetworkDetail, Node, PolicyRule, PolicySuggestion, Port, ProbeSent, Process,
     ProcessTable, Pruned, Reference, Sighting, Stack, Streams, Token, TokenSecret, Trace, UnlockKey, Usage, Vip,
     String, VolumeOwner, Watched, StackHold, NodeAudit, BackupItem, BackupSnapshot, BackupStatus, Feed<BackupEvent>, RebalanceReport, RestoredCluster, Value,
-    bool, Entered, Mark, StackHistory, StackReport, Option<model::spec::TakeoverRecord>,
+    Alert, ClusterProblem, bool, Entered, Mark, StackHistory, StackReport, Option<model::spec::TakeoverRecord>,
 }
 
 impl<T: Filter> Filter for Vec<T> {

@@ -112,7 +112,7 @@ async fn each_role_has_its_operations_and_no_others() {
         node_audits node_denials denials policy_rules suggest_policy node_traffic traffic addresses blocks \
         cluster_trace history node_history node_metrics task_usage service_usage overview node_work task_container \
         volume_size list_cluster_volumes volume_owner check_volume stack_history container_logs container_size wait_for_container processes usage \
-        node_usage backup_status list_backups await_change";
+        node_usage backup_status list_backups await_change problems alerts";
     let changes = "volume_claims unmoved_volumes plan_action run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node";
     for (grant, refused, passed) in [
         (Grant::Role(Discover), &[secrets, details][..], ""),

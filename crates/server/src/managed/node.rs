@@ -1,9 +1,9 @@
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use api::cluster::{Change, Node, NodeSpec};
+use api::cluster::{Change, Disk, Node, NodeSpec};
 use control::command::{self, Removal};
-use control::{NodeState, Reachability};
+use control::{NodeState, Reachability, Time};
 use model::Id;
 use model::spec::Role;
 use raft::Manager;
@@ -21,51 +21,60 @@ const ROLE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Node>, Refusal> {
     let manager = agent.manager()?;
     let state = manager.latest().await?;
-    let dead = if agent.allows_stale {
-        dead(agent).await
-    } else {
-        Vec::new()
-    };
-    Ok(all(&manager, &state)
-        .into_iter()
-        .map(|it| corrected(it.1, &dead))
-        .collect())
+    let silent = silent_if_isolated(agent, &manager, &state).await;
+    let nodes = all(&manager, &state, silent.as_ref()).into_iter();
+    Ok(nodes.map(|(_, node)| node).collect())
 }
 
-/// The names of the nodes that gossip no longer hears from. Without a quorum, the state does not say so.
-pub(super) async fn dead(agent: &ThisNode) -> Vec<String> {
-    let members = crate::member::list(agent)
-        .await
-        .unwrap_or_default()
-        .into_iter();
-    members
-        .filter(|it| {
-            !matches!(
-                it.state,
-                api::MemberState::Alive | api::MemberState::Suspect
-            )
-        })
-        .map(|it| it.name)
+/// The nodes that do not answer a manager without a quorum, each with the start of its silence. The state does not say so.
+pub(super) type Silent = BTreeMap<Id, Time>;
+
+/// A node that gossip has not heard since netd started counts as silent since then.
+pub(super) async fn silent(agent: &ThisNode, state: &control::State) -> Silent {
+    let gossip = agent.cluster.borrow().clone();
+    let members = match gossip {
+        Some(gossip) => gossip.members().await,
+        None => Vec::new(),
+    };
+    let members = BTreeMap::from_iter(members.iter().map(|member| (member.name.as_str(), member)));
+    let now = ::node::host::now();
+    let start = now.before(agent.state.borrow().since.elapsed().unwrap_or_default());
+    let since = |node: &control::Node| match members.get(&*node.description.hostname) {
+        _ if super::gather::is_own(agent, node.id) => None,
+        Some(member) if matches!(member.state, swim::State::Alive | swim::State::Suspect) => None,
+        Some(member) => Some(now.before(member.since.elapsed())),
+        None => Some(start),
+    };
+    let nodes = state.all::<control::Node>();
+    nodes
+        .filter_map(|node| Some((node.id, since(node)?)))
         .collect()
 }
 
-/// A node of a stale state, as down if it is among the `dead`.
-pub(super) fn corrected(mut node: Node, dead: &[String]) -> Node {
-    if node.state != "down" && dead.contains(&node.name) {
-        (node.state, node.message) = (
-            "down".to_owned(),
-            "it does not answer this manager".to_owned(),
-        );
-        if !node.manager_status.is_empty() {
-            "unreachable".clone_into(&mut node.manager_status);
-        }
+async fn silent_if_isolated(
+    agent: &ThisNode,
+    manager: &Manager,
+    state: &control::State,
+) -> Option<Silent> {
+    if !agent.allows_stale {
+        return None;
     }
-    node
+    // A follower still hears a leader that has lost its quorum.
+    if manager.has_leader() {
+        let confirming = crate::this_node::manager(agent).ok()?;
+        let isolation = super::problems::confirm_quorum(agent, &confirming).await;
+        return isolation.map(|isolation| isolation.silent);
+    }
+    Some(silent(agent, state).await)
 }
 
-/// All nodes, by name.
-pub(super) fn all(manager: &Manager, state: &control::State) -> Vec<(Id, Node)> {
-    let members = LogMembers::of(manager);
+/// All nodes, by name. `silent` is `None` with a quorum.
+pub(super) fn all(
+    manager: &Manager,
+    state: &control::State,
+    silent: Option<&Silent>,
+) -> Vec<(Id, Node)> {
+    let members = LogMembers::of(manager, silent);
     let nodes = state.all::<control::Node>();
     let mut nodes: Vec<_> = nodes.map(|it| (it.id, node(state, it, &members))).collect();
     nodes.sort_by(|first, second| first.1.name.cmp(&second.1.name));
@@ -76,7 +85,12 @@ pub(crate) async fn show(agent: &ThisNode, name: &str) -> Result<Node, Refusal> 
     let manager = agent.manager()?;
     let state = manager.latest().await?;
     let found = state.find::<control::Node>(name)?;
-    Ok(node(&state, &found, &LogMembers::of(&manager)))
+    let silent = silent_if_isolated(agent, &manager, &state).await;
+    Ok(node(
+        &state,
+        &found,
+        &LogMembers::of(&manager, silent.as_ref()),
+    ))
 }
 
 pub(crate) async fn update(
@@ -204,17 +218,20 @@ pub(super) fn removal_warnings(
         .unwrap_or_default()
 }
 
-/// Members of the Raft log.
-struct LogMembers {
+/// Members of the Raft log, and the nodes that this manager misses.
+struct LogMembers<'a> {
     leader: Option<u64>,
     voters: BTreeSet<u64>,
+    silent: Option<&'a Silent>,
 }
 
-impl LogMembers {
-    fn of(manager: &Manager) -> Self {
+impl<'a> LogMembers<'a> {
+    fn of(manager: &Manager, silent: Option<&'a Silent>) -> Self {
         Self {
-            leader: manager.leader(),
+            // The log remembers its last leader, also across a restart.
+            leader: manager.leader().filter(|_| silent.is_none()),
             voters: manager.voters(),
+            silent,
         }
     }
 
@@ -229,23 +246,34 @@ impl LogMembers {
     }
 }
 
-fn node(state: &control::State, node: &control::Node, members: &LogMembers) -> Node {
+pub(crate) fn disk(disk: control::Disk) -> Disk {
+    Disk {
+        directory: disk.directory,
+        bytes: disk.bytes,
+        free_bytes: disk.free_bytes,
+        inodes: disk.inodes,
+        free_inodes: disk.free_inodes,
+    }
+}
+
+fn node(state: &control::State, node: &control::Node, members: &LogMembers<'_>) -> Node {
+    let mut wire = as_stored(state, node, members);
+    let since = members.silent.and_then(|silent| silent.get(&node.id));
+    if let Some(since) = since.filter(|_| node.status.state != NodeState::Down) {
+        "down".clone_into(&mut wire.state);
+        "it does not answer this manager".clone_into(&mut wire.message);
+        wire.since = timestamp(*since);
+        if node.manager.is_some() {
+            "unreachable".clone_into(&mut wire.manager_status);
+        }
+    }
+    wire
+}
+
+fn as_stored(state: &control::State, node: &control::Node, members: &LogMembers<'_>) -> Node {
     let what = &node.description;
-    let problem = what
-        .tunnel_problem()
-        .filter(|_| state.all::<control::Network>().any(|it| state.encrypts(it)));
-    let problem = problem
-        .map(|it| format!("cannot encrypt: {it}"))
-        .unwrap_or_default();
-    let messages = [
-        node.advice(state),
-        node.status.message.clone(),
-        what.rejections().to_owned(),
-        problem,
-        super::volume::stuck_on(state, node.id).join("; "),
-    ]
-    .into_iter();
-    let messages: Vec<_> = messages.filter(|it| !it.is_empty()).collect();
+    let mut messages = node.notes(state);
+    messages.extend(super::volume::stuck_on(state, node.id));
     let host = what.host_networks().unwrap_or_default();
     let state = match node.status.state {
         NodeState::Unknown => "unknown",
@@ -278,5 +306,6 @@ fn node(state: &control::State, node: &control::Node, members: &LogMembers) -> N
         created: Some(timestamp(node.meta.created)),
         updated: Some(timestamp(node.meta.updated)),
         generic_resources: what.generic_resources().entries(),
+        disk: what.disk().map(disk),
     }
 }

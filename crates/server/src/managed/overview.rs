@@ -2,33 +2,25 @@
 
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
-use std::time::Duration;
 
 use api::{NodeSummary, NodeWork, Overview, ServiceSummary};
 use control::{
     Key, Node, NodeState, Service, State, Task, TaskEndings, TaskState, Time, Volume, VolumeUsers,
-    stack_of, trouble,
+    problems, stack_of,
 };
 use model::Id;
 use model::spec::Mode;
-use tokio::time::timeout;
 
 use super::{node, service, task, volume};
 use crate::ThisNode;
 use crate::refusal::Refusal;
 use crate::this_node::Summaries;
 
-/// Time for a quorum to confirm the state. An election is shorter.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
-
 pub(crate) async fn show(agent: &ThisNode) -> Result<Overview, Refusal> {
     let manager = crate::this_node::manager(agent)?;
-    let has_quorum = matches!(timeout(QUORUM_TIMEOUT, manager.latest()).await, Ok(Ok(_)));
-    let dead = if has_quorum {
-        Vec::new()
-    } else {
-        node::dead(agent).await
-    };
+    let isolation = super::problems::confirm_quorum(agent, &manager).await;
+    let silent = isolation.as_ref().map(|isolation| isolation.silent.clone());
+    let problems = super::problems::find(agent, &manager, isolation).await?;
     let mut known = agent
         .summaries
         .lock()
@@ -55,26 +47,42 @@ pub(crate) async fn show(agent: &ThisNode) -> Result<Overview, Refusal> {
         let [running, reserved_nano_cpus, reserved_memory_bytes] =
             *running.entry(id).or_insert_with_key(count);
         NodeSummary {
-            node: node::corrected(node, &dead),
+            node,
             running,
             reserved_nano_cpus,
             reserved_memory_bytes,
         }
     };
-    let services = state.all::<Service>().map(|it| {
-        services
-            .entry(it.id)
-            .or_insert_with(|| summary(&state, it, now))
-            .clone()
+    let of_services = problems
+        .iter()
+        .filter(|problem| problem.code.topic() == "service");
+    let causes =
+        BTreeMap::from_iter(of_services.map(|problem| (&*problem.object, &*problem.cause)));
+    let services = state.all::<Service>().map(|service| {
+        let known = services
+            .entry(service.id)
+            .or_insert_with(|| summary(&state, service, now));
+        ServiceSummary {
+            reason: causes
+                .get(&*known.name)
+                .copied()
+                .unwrap_or_default()
+                .to_owned(),
+            ..known.clone()
+        }
     });
     let mut services: Vec<_> = services.collect();
     services.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     Ok(Overview {
         manager: agent.state.borrow().node.to_string(),
-        is_leader: has_quorum && manager.leads(),
-        has_quorum,
+        is_leader: silent.is_none() && manager.leads(),
+        has_quorum: silent.is_none(),
+        problems: problems.iter().map(super::problems::wire).collect(),
         backups: super::backup::status::of(&state),
-        nodes: node::all(&manager, &state).into_iter().map(node).collect(),
+        nodes: node::all(&manager, &state, silent.as_ref())
+            .into_iter()
+            .map(node)
+            .collect(),
         services,
     })
 }
@@ -174,15 +182,13 @@ fn summary(state: &State, it: &Service, now: Time) -> ServiceSummary {
     } else {
         service::task_counts(state, it)
     };
-    let given_up = trouble::given_up(state, it);
+    let given_up = problems::given_up(state, it);
     // Only its tasks say how many a global service is to have.
     let desired = desired
         + given_up
             .iter()
             .filter(|task| it.spec.mode == Mode::Global && task.status.state != TaskState::Complete)
             .count() as u64;
-    let (reason, remedy) =
-        trouble::explain(state, it, (running < desired, now)).unwrap_or_default();
     let endings = state.get::<TaskEndings>(it.id);
     let container = it.spec.task.process.container.as_ref();
     let mode = match it.spec.mode {
@@ -198,11 +204,10 @@ fn summary(state: &State, it: &Service, now: Time) -> ServiceSummary {
         image: container.map(|it| it.image.clone()).unwrap_or_default(),
         running,
         desired,
-        recent_failures: trouble::recent_failures(state, it, now),
+        recent_failures: problems::recent_failures(state, it, now),
         failures: endings.map_or(0, |it| it.failures),
         restarts: endings.map_or(0, |it| it.restarts),
-        reason,
-        remedy,
+        reason: String::new(),
         schedule: super::upkeep::schedule(it),
         update: it
             .update

@@ -1,7 +1,7 @@
 //! Runs of scheduled jobs, and rebalancing.
 
 use api::{JobResult, JobSchedule, PlannedMove, RebalanceReport, RebalanceRequest};
-use control::{Draft, EndedRun, Service, Task, TaskMove, Unmovable, command, trouble};
+use control::{Draft, EndedRun, Service, Task, TaskMove, Unmovable, command, problems};
 use model::Id;
 use model::spec::Mode;
 use node::host::now;
@@ -44,7 +44,7 @@ pub(super) fn schedule(job: &Service) -> Option<JobSchedule> {
             .filter(|_| job.spec.mode.tasks_at_a_time(1) > 0)
             .map(timestamp),
         running_since: runs.started.map(timestamp),
-        is_late: trouble::is_late(job, now()),
+        is_late: problems::is_late(job, now()),
         last: runs.last.as_ref().map(result),
     })
 }

@@ -34,11 +34,15 @@ type Family<T> = (
 );
 
 #[rustfmt::skip]
-const NODE: [Family<Scrape>; 10] = [
+const NODE: [Family<Scrape>; 14] = [
     (Gauge, "ready", "Whether the kernel has the node's desired state", |it| flag(it.status.state == NodeState::Ready)),
     (Gauge, "start_time_seconds", "Start of this netd", |it| seconds(it.status.since)),
     (Counter, "audit_repairs", "Objects restored after changes by other programs", |it| count(it.status.audit.repaired)),
     (Gauge, "certificate_expiry_timestamp_seconds", "End of the node's certificate", |it| seconds(it.node.certificate_expiry?)),
+    (Gauge, "disk_bytes", "Size of the fullest disk of the state directory", |scrape| count(scrape.node.disk.as_ref()?.bytes)),
+    (Gauge, "disk_free_bytes", "Free space on that disk", |scrape| count(scrape.node.disk.as_ref()?.free_bytes)),
+    (Gauge, "disk_inodes", "Inodes of that disk", |scrape| count(scrape.node.disk.as_ref()?.inodes)),
+    (Gauge, "disk_free_inodes", "Free inodes of that disk", |scrape| count(scrape.node.disk.as_ref()?.free_inodes)),
     (Gauge, "raft_leader", "Whether this manager is the leader", |it| flag(it.overview.as_ref()?.is_leader)),
     (Gauge, "raft_quorum", "Whether this manager reaches a quorum", |it| flag(it.overview.as_ref()?.has_quorum)),
     (Gauge, "raft_voters", "Managers that count for the quorum", |it| count(it.node.raft?.voters)),
@@ -89,6 +93,11 @@ const BACKUP: [Family<api::BackupItem>; 4] = [
     (Gauge, "backup_failed", "Whether a backup has failed or is overdue", |it| flag(!it.remedy.is_empty())),
 ];
 
+#[rustfmt::skip]
+const PROBLEM: [Family<api::ClusterProblem>; 1] = [
+    (Gauge, "problem_start_time_seconds", "Beginning of a problem in netctl problems", |problem| seconds(problem.since)),
+];
+
 const MAP: [Family<(u64, u64)>; 2] = [
     (Gauge, "map_entries", "Entries of an eBPF map", |it| {
         count(it.0)
@@ -118,6 +127,7 @@ impl Collector for Scrape {
             (labels, &it.usage)
         });
         out.families(&TASK, &Vec::from_iter(BTreeMap::from_iter(tasks)))?;
+        self.problems(&mut out)?;
         // Only the leader has these, so that sums over all nodes are right.
         let Some(cluster) = self.overview.as_ref().filter(|it| it.is_leader) else {
             return Ok(());
@@ -161,6 +171,30 @@ impl Scrape {
             "state",
             members,
         )
+    }
+
+    /// The leader has the cluster's problems. A manager without a quorum has the problems that it sees.
+    fn problems(&self, out: &mut Output<'_>) -> fmt::Result {
+        let cluster = self.overview.iter();
+        let cluster = cluster.filter(|cluster| cluster.is_leader || !cluster.has_quorum);
+        let problems = cluster
+            .flat_map(|cluster| &cluster.problems)
+            .map(|problem| {
+                let severity = if problem.is_critical {
+                    "critical"
+                } else {
+                    "warning"
+                };
+                let labels = [
+                    ("problem", &*problem.id),
+                    ("code", &problem.code),
+                    ("object", &problem.object),
+                    ("severity", severity),
+                    ("effect_of", &problem.effect_of),
+                ];
+                (labels, problem)
+            });
+        out.families(&PROBLEM, &Vec::from_iter(problems))
     }
 
     fn network(&self, out: &mut Output<'_>) -> fmt::Result {

@@ -5,7 +5,6 @@ import { explain, token } from "./api.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./html.js";
 import { Login } from "./login.js";
 import { Await } from "./parts/basics.js";
-import { problems } from "./parts/problems.js";
 import { link, useRoute } from "./route.js";
 import { History } from "./screens/history.js";
 import { NodeScreen } from "./screens/node.js";
@@ -60,7 +59,7 @@ function Frame({ signOut }) {
   const view = useRoute();
   const { parts, lost } = useView(view, signOut);
   const [overview, role] = [parts.overview?.value, parts.role?.value];
-  const wrong = overview ? problems(overview).length : 0;
+  const wrong = overview?.Problems.filter((problem) => !problem.EffectOf).length ?? 0;
   const [, tab = TABS.services] = Object.entries(TABS).find(([name]) => name.startsWith(view.screen)) ?? [];
   const name = { service: view.service, node: view.node, stack: view.stack, task: view.task }[view.screen];
   const place = `${view.screen}/${name}`;

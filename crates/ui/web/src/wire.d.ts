@@ -5,7 +5,21 @@ interface Overview {
   HasQuorum: boolean;
   Nodes: NodeSummary[];
   Services: ServiceSummary[];
+  Problems: ClusterProblem[];
   Backups: BackupStatus;
+}
+interface ClusterProblem {
+  ID: string;
+  Code: string;
+  Object: string;
+  Title: string;
+  Cause: string;
+  Since: string;
+  IsCritical: boolean;
+  Next: string;
+  NextOn: string;
+  EffectOf: string;
+  Task: string;
 }
 interface BackupStatus {
   Spec: { Repository: string; Schedule: string; TimeZone: string } | null;
@@ -48,6 +62,7 @@ interface NodeSummary {
   NanoCpus: number;
   MemoryBytes: number;
   EngineVersion: string;
+  Disk: { Bytes: number; FreeBytes: number; Inodes: number; FreeInodes: number } | null;
   ReservedNanoCpus: number;
   ReservedMemoryBytes: number;
   Running: number;
@@ -65,9 +80,7 @@ interface ServiceSummary {
   Image: string;
   Running: number;
   Desired: number;
-  RecentFailures: number;
   Reason: string;
-  Remedy: string;
   Update: string;
   Ports: Port[];
   Failures: number;
@@ -169,7 +182,6 @@ interface Trace {
 interface Values {
   role: string;
   overview: Overview;
-  status: { Problems: { Code: string; Message: string; Needed: string }[] };
   history: { Events: PastEvent[]; HasMore: boolean; Warnings: string[] };
   service: Service;
   tasks: Task[];

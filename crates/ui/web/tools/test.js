@@ -341,21 +341,32 @@ await step("a hundred clients that read nothing hold up no other", async () => {
   await go(page, "now");
   const task = await killTask("web");
   await shows(new RegExp(`task ${task.Name} on ${task.Node} has failed: .*signal 9`), "Recent events");
-  await shows("of web failed in the last ten minutes", "Problems");
   for (const it of streams) it.destroy();
 });
 
 await step("a job that has given up is a problem", async () => {
   await create("once", "echo last words; exit 3", "--detach", "--mode=replicated-job", "--restart-condition=none");
-  await shows("The job once is incomplete", "Problems");
+  await shows("Job once has failed", "Problems");
   await shows("non-zero exit (3)", "Problems");
-  await shows("netctl service restart once", "Problems");
+  await shows("netctl service logs once", "Problems");
   await shows("last words", "Problems");
-  await page.getByRole("link", { name: "The job once is incomplete" }).click();
+  await page.getByRole("link", { name: "Job once has failed" }).click();
   await shows("Task.Restart.Condition", "Specification");
   await page.getByRole("link", { name: "once.1" }).click();
   await shows("exit status 3");
   await netctl("service", "rm", "once");
+});
+
+await step("a service that keeps ending with status 0 is a steady problem, with its output", async () => {
+  await create("brief", `echo '${HOSTILE}'; sleep 0.5`, "--detach");
+  await go(page, "now");
+  const title = "The tasks of service brief keep ending";
+  await shows(title, "Problems");
+  await shows(HOSTILE, "Problems");
+  await eventually(async () => assert.equal((await running("brief")).length, 1));
+  for (let look = 0; look < 5; look++, await sleep(200)) assert.equal(await page.getByText(title).count(), 1);
+  await netctl("service", "rm", "brief");
+  await shows("Nothing is wrong");
 });
 
 await step("a stack goes back to its previous release, and a log to its first line", async () => {
@@ -409,7 +420,7 @@ await step("volumes without a backup are named, and a scheduled job runs on requ
   await eventually(async () => assert.deepEqual(await rows(2, "Backups"), ["data none"]));
   assert.equal(await act("Run now"), "netctl service run nightly");
   await go(page, "now");
-  await shows("The job nightly has failed", "Problems");
+  await shows("Job nightly has failed", "Problems");
   await shows("Volumes without a backup: data");
 });
 
@@ -454,6 +465,17 @@ await step("a lost node, a lost quorum and a restart of netd each have their sta
   await daemon("kill", "n1");
   await shows("Not live:");
   await daemon("start", "n1");
+  await page.getByText("Not live:").waitFor({ state: "detached" });
+  await shows(/n2 does not answer: start that manager/, "Problems");
+  await shows("Node n2 is down", "Problems");
+  assert.doesNotMatch(await page.getByRole("region", { name: "Problems" }).innerText(), /force-new-cluster/);
+  await go(page, "nodes");
+  await eventually(async () =>
+    assert.deepEqual(
+      (await rows(3)).filter((row) => /^n2 /.test(row)),
+      ["n2 down manager, unreachable"],
+    ),
+  );
   await daemon("start", "n2");
   await page.getByRole("alert").first().waitFor({ state: "detached" });
   await shows(/^Live$/);

@@ -39,6 +39,7 @@ prints 100000 count stored volumes/dumped dump --host dumped/dump latest /dump
 update dumped --label-add netd.backup.load=false --constraint-rm node.hostname==n3
 refuses 'is incomplete' netctl backup restore dumped --dump
 refuses 'dumped*incomplete' netctl backup status
+leads_on restore-incomplete dumped --dry-run
 refuses 'has not loaded its dump' netctl volume move dumped n1
 refuses 'is empty' update dumped --label-add netd.backup.load=
 # A load waits for its task, also across a restart of the leader.

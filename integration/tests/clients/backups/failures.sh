@@ -7,7 +7,10 @@ start_db
 write one
 enable_backups >&2
 write two
-netctl backup now data >&2
+mv repository away
+refuses 'has no repository' netctl backup now data
+mv away repository
+leads_on backup-failed data
 
 # No failure counts as a backup, or leaves the task paused.
 inside db rm /data/row
@@ -61,6 +64,8 @@ netctl backup enable --repository "sftp://root@$(outside_address):2222/$RESTIC_R
 daemon kill n2
 eventually prints down netctl node inspect n2 --format '{{.State}}'
 update db --constraint-rm node.hostname==n2
+leads_on tasks-missing db --help
+prints 'n1 netctl volume recover data' cat next.line
 refuses 'up to * min would be lost' netctl volume recover data <<<no
 netctl volume recover data <<<yes >&2
 has four

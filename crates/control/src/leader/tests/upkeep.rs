@@ -114,8 +114,13 @@ fn run_outlives_new_constraints_and_holds_up_the_job_that_replaces_its_own() {
     lab.command(|draft| draft.remove::<Service>(job));
     let again = every_minute(&mut lab, SINGLE);
     lab.pass(3 * MINUTE);
-    let job = lab.state.get::<Service>(again).unwrap();
-    let (reason, _) = crate::trouble::of_runs(&lab.state, job, lab.time).unwrap();
+    let name = lab.state.get::<Service>(again).unwrap().spec.name.as_str();
+    let problems = lab.problems();
+    let reason = &problems
+        .iter()
+        .find(|problem| problem.object == name)
+        .unwrap()
+        .cause;
     assert!(reason.contains("a removed job"), "{reason}");
 }
 
@@ -143,6 +148,29 @@ fn a_hung_run_fails_at_its_time_limit_and_the_schedule_goes_on() {
         lab.pass(Duration::from_secs(55));
         assert_eq!(lab.running(job)[0].iteration, 2);
     }
+}
+
+#[test]
+fn a_success_that_is_reported_after_the_time_limit_counts() {
+    let mut lab = Lab::new(1);
+    let job = create_after_upgrade(&mut lab, limited(SINGLE, "10s"));
+    lab.pass(Duration::from_secs(1));
+    let task = lab.running(job)[0].clone();
+    lab.time = lab.time.after(Duration::from_secs(10));
+    lab.leader = Leader::new(&lab.state);
+    lab.decide();
+    assert!(
+        lab.state
+            .get::<Task>(task.id)
+            .unwrap()
+            .status
+            .has_timed_out()
+    );
+    end(&mut lab, &task, TaskState::Complete);
+    lab.pass(Duration::from_secs(1));
+    let states = lab.state.tasks_of(job).map(|task| task.status.state);
+    assert_eq!(Vec::from_iter(states), [TaskState::Complete]);
+    assert_eq!(lab.problems(), []);
 }
 
 #[test]

@@ -149,7 +149,7 @@ impl Lab {
     }
 
     /// Has the targets that are up take their next step.
-    fn transfer(&mut self) {
+    pub(super) fn transfer(&mut self) {
         for volume in self.state.all::<Volume>().cloned().collect::<Vec<_>>() {
             let moving = self.volume(&volume.name).moving.clone();
             match moving

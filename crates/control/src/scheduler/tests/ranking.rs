@@ -204,3 +204,60 @@ fn a_successor_takes_the_place_of_the_task_that_still_runs() {
         assert_eq!(nodes, [nodes[0]; 2], "slot {slot}");
     }
 }
+
+#[test]
+fn a_node_with_a_full_disk_gets_tasks_only_if_no_other_node_does() {
+    for (free, spread, expected) in [
+        ([50_000, 50_000, 5000], false, [2, 2, 0]),
+        ([50_000, 50_000, 5000], true, [2, 2, 0]),
+        ([50_000, 14_000, 14_000], false, [2, 1, 1]),
+        ([5, 5000, 5000], false, [0, 2, 2]),
+        ([5, 5, 5], false, [2, 1, 1]),
+    ] {
+        let mut world = World::with_nodes(3);
+        for (number, free) in (1..).zip(free) {
+            world.decide(|draft| {
+                draft.change(Id::new(number), |node: &mut Node| {
+                    node.description
+                        .set_disk(&crate::testing::disk(100_000, free));
+                    node.spec
+                        .labels
+                        .insert("zone".to_owned(), number.to_string());
+                });
+            });
+        }
+        let mut web = service(10, "web", 4);
+        web.spec
+            .task
+            .placement
+            .spread
+            .extend(spread.then(|| "node.labels.zone".to_owned()));
+        add(&mut world, &web, 4);
+        schedule(&mut world);
+        assert_eq!(counts(&world, &web), expected);
+    }
+}
+
+#[test]
+fn a_node_that_rejects_three_specs_is_avoided_until_a_task_starts_there_or_for_five_minutes() {
+    for (specs, has_started, waited, expected) in [
+        (3, false, 299, [0, 2]),
+        (3, false, 300, [1, 1]),
+        (3, true, 0, [1, 1]),
+        (2, false, 0, [1, 1]),
+    ] {
+        let mut world = World::with_nodes(2);
+        for number in 0..6 {
+            let mut task = task(100 + u128::from(number), &service(11, "other", 1), 1);
+            (task.node, task.generation) = (Some(Id::new(1)), number % specs);
+            task.status.state = TaskState::Rejected;
+            task.status.running = (has_started && number == 0).then_some(Time(1));
+            world.put(task);
+        }
+        world.wait(Duration::from_secs(waited));
+        let web = service(10, "web", 2);
+        add(&mut world, &web, 2);
+        schedule(&mut world);
+        assert_eq!(counts(&world, &web), expected);
+    }
+}

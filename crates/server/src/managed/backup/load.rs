@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::{BackupStep, TaskCommand};
 use backup::Activity;
+use control::backups::REPEAT;
 use control::backups::{self, Subject};
 use control::{BackupRecord, LoadState, Volume};
 use model::Id;
@@ -21,8 +22,6 @@ use crate::refusal::Refusal;
 const START_TIMEOUT: Duration = Duration::from_mins(10);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The advice in each error about a load, those of nodes too.
-pub(super) const REPEAT: &str = "repeat the restore";
 
 /// Starts the loads that are due, while this manager is the leader.
 pub(super) async fn lead(agent: &ThisNode, manager: &Manager) {

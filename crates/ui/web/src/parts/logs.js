@@ -60,12 +60,12 @@ export function Logs({ part, view }) {
   return html`<${Card} title="Logs" aside=${tools}><${Await} part=${older ?? part}>${lines}<//><//>`;
 }
 
-/** The last lines of the service's last task that has failed. @param {{service: ServiceSummary}} props */
-export function Crash({ service: { Name, Failures } }) {
+/** The last lines of a task that has ended. @param {{service: string, task: string}} props */
+export function Output({ service, task }) {
   const [lines, setLines] = useState(/** @type {LogEvent[]} */ ([]));
   useEffect(() => {
-    pastLog({ service: Name, crash: "true", tail: "5" }).then(setLines, (it) => setLines([{ message: explain(it) }]));
-  }, [Name, Failures]);
+    pastLog({ service, task, tail: "5" }).then(setLines, (error) => setLines([{ message: explain(error) }]));
+  }, [service, task]);
   return lines.length > 0 && html`<div class="log crash">${lines.map(line)}</div>`;
 }
 

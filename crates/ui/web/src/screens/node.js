@@ -1,13 +1,13 @@
 // One node: its tasks, volumes and events.
 
-import { command } from "../format.js";
+import { bytes, command } from "../format.js";
 import { html } from "../html.js";
 import { Action, NEEDS_OPERATE } from "../parts/action.js";
 import { Await, Card, Empty, Facts, ServiceLink, Table, Time } from "../parts/basics.js";
 import { RecentEvents } from "../parts/events.js";
 import { Tasks } from "../parts/tasks.js";
 import { Charts, useUsage } from "../parts/usage.js";
-import { NodeState, reserved, role, size } from "./nodes.js";
+import { diskUse, NodeState, reserved, role, size } from "./nodes.js";
 
 /** @type {import("../parts/basics.js").Column<Volume>[]} */
 const VOLUMES = [
@@ -40,6 +40,7 @@ export function NodeScreen({ view, parts, overview, canOperate }) {
     ["Address", node.Address],
     ["Size", size(node)],
     ["Reserved", reserved(node)],
+    ["Disk", node.Disk ? `${diskUse(node)} used, ${bytes(node.Disk.FreeBytes)} free` : ""],
     ["Version", node.EngineVersion],
     ["Labels", labels.length > 0 ? labels : ""],
   ];

@@ -19,6 +19,13 @@ export const size = (node) => `${counted(node.NanoCpus / 1e9, "CPU")}, ${bytes(n
 /** @param {NodeSummary} node */
 export const reserved = (node) => `${counted(node.ReservedNanoCpus / 1e9, "CPU")}, ${bytes(node.ReservedMemoryBytes)}`;
 
+/** The used part of the disk's bytes, or of its inodes if that is larger. @param {NodeSummary} node */
+export function diskUse({ Disk }) {
+  if (!Disk) return "–";
+  const [space, inodes] = [1 - Disk.FreeBytes / Disk.Bytes, Disk.Inodes && 1 - Disk.FreeInodes / Disk.Inodes];
+  return percent(100 * Math.max(space, inodes)) + (inodes > space ? " of inodes" : "");
+}
+
 /** @type {import("../parts/basics.js").Column<NodeSummary>[]} */
 const COLUMNS = [
   ["Node", (it) => html`<${NodeLink} name=${it.Name} />`, "name"],
@@ -28,6 +35,7 @@ const COLUMNS = [
   ["Address", (it) => it.Address, "wide name"],
   ["Size", size, "wide phrase"],
   ["Reserved", reserved, "wide phrase"],
+  ["Disk", diskUse, "wide phrase"],
   ["Version", (it) => it.EngineVersion, "wide"],
 ];
 

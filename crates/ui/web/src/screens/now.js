@@ -3,25 +3,13 @@
 import { count } from "../format.js";
 import { html } from "../html.js";
 import { RecentEvents } from "../parts/events.js";
-import { isJob, Problems, problems } from "../parts/problems.js";
+import { Problems } from "../parts/problems.js";
 import { link } from "../route.js";
-
-const NOTHING = {
-  tone: "good",
-  title: "Nothing is wrong",
-  reason: "All nodes are ready, and all services run their tasks.",
-};
+import { isJob } from "./services.js";
 
 /** @param {ScreenProps} props */
 export function Now({ view, parts, overview }) {
-  const { Nodes, Services, Manager } = overview;
-  const own = (parts.status?.value?.Problems ?? []).map((it) => ({
-    tone: /** @type {Tone} */ ("warn"),
-    title: `${Manager}: ${it.Message}`,
-    reason: it.Needed && `Needed: ${it.Needed}`,
-    remedy: "netctl doctor",
-  }));
-  const all = [...problems(overview), ...own];
+  const { Nodes, Services } = overview;
   const unsaved = overview.Backups.Items.filter((it) => it.Node && it.State === "none").map((it) => it.Name);
   const managers = Nodes.filter((it) => it.ManagerStatus);
   const reachable = managers.filter((it) => ["leader", "reachable"].includes(it.ManagerStatus));
@@ -54,7 +42,7 @@ export function Now({ view, parts, overview }) {
         sum((it) => (isJob(it) ? 0 : it.Desired)),
       )}
     </div>
-    <${Problems} all=${all.length > 0 ? all : [NOTHING]} />
+    <${Problems} all=${overview.Problems} isWhole />
     ${unsaved.length > 0 && html`<p class="notice warn">Volumes without a backup: ${unsaved.slice(0, 10).join(", ")}. <a href=${link("upkeep")}>See the backups</a></p>`}
     <${RecentEvents} parts=${parts} view=${view} />`;
 }

@@ -6,7 +6,7 @@ import { Action, NEEDS_OPERATE } from "../parts/action.js";
 import { Badge, Bar, Card, Empty, Facts, NodeLink, StackLink, Time, Warnings } from "../parts/basics.js";
 import { RecentEvents } from "../parts/events.js";
 import { Logs } from "../parts/logs.js";
-import { Problems, problems } from "../parts/problems.js";
+import { Problems, problemsOf } from "../parts/problems.js";
 import { differences, Specification, Values } from "../parts/spec.js";
 import { Tasks } from "../parts/tasks.js";
 import { Charts, useUsage } from "../parts/usage.js";
@@ -53,7 +53,7 @@ export function ServiceScreen({ view, parts, overview, canOperate }) {
       <h1>${summary.Name}</h1>
       <${Actions} summary=${summary} service=${service} canOperate=${canOperate} />
     </div>
-    <${Problems} all=${problems(overview).filter((it) => it.service === summary)} />
+    <${Problems} all=${problemsOf(overview, [summary])} />
     <div class="card"><${Facts} rows=${facts} /></div>
     ${service?.Update && html`<${Rollout} service=${service} summary=${summary} tasks=${parts.tasks?.value ?? []} />`}
     <${Warnings} all=${parts.usage?.error ? [parts.usage.error] : parts.usage?.value?.Warnings} />

@@ -3,8 +3,10 @@
 import { counted, ports, withoutDigest } from "../format.js";
 import { html, useState } from "../html.js";
 import { Badge, Bar, Empty, ServiceLink, Table } from "../parts/basics.js";
-import { isJob } from "../parts/problems.js";
 import { link } from "../route.js";
+
+/** @param {ServiceSummary} service */
+export const isJob = (service) => service.Mode.endsWith("job");
 
 /** @param {ServiceSummary} service @returns {Tone} */
 export function health({ Running, Desired }) {

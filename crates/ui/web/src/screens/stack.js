@@ -5,7 +5,7 @@ import { html } from "../html.js";
 import { Action, NEEDS_OPERATE } from "../parts/action.js";
 import { Await, Card, Empty, Table, Warnings } from "../parts/basics.js";
 import { RecentEvents } from "../parts/events.js";
-import { Problems, problems } from "../parts/problems.js";
+import { Problems, problemsOf } from "../parts/problems.js";
 import { asText, Values } from "../parts/spec.js";
 import { COLUMNS } from "./services.js";
 
@@ -32,7 +32,7 @@ export function StackScreen({ view, parts, overview, canOperate }) {
       <${Action} label="Roll back" target=${name} plan=${plan} effect=${effect} preview=${preview}
         disabled=${canOperate ? (rollback ? undefined : "It has no previous release") : NEEDS_OPERATE} />
     </div>
-    <${Problems} all=${problems(overview).filter((it) => it.service?.Stack === name)} />
+    <${Problems} all=${problemsOf(overview, services)} />
     <${Card} title="Services"><${Table} rows=${services} columns=${COLUMNS} id=${(/** @type {ServiceSummary} */ it) => it.Name} /><//>
     <${Card} title="Previous release"><${Await} part=${parts.stack}>${previous}<//><//>
     <${RecentEvents} parts=${parts} view=${view} />`;

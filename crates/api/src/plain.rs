@@ -1,7 +1,8 @@
-//! Text of users and of their programs, for terminals.
+//! Text of users and of their programs, for terminals and chats.
 
 /// A text that cannot command a terminal: without colours, and with other control characters as escapes. Line feeds and tabs stay.
-pub(crate) fn plain(text: &str) -> String {
+#[must_use]
+pub fn plain(text: &str) -> String {
     let (mut plain, mut rest) = (String::with_capacity(text.len()), text.chars());
     while let Some(next) = rest.next() {
         let after_colour = || {
