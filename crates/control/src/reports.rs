@@ -94,8 +94,8 @@ fn merged(known: &TaskStatus, reported: &TaskStatus, now: Time) -> TaskStatus {
         directories: Vec::new(),
         ..reported.clone()
     };
-    // The node knows only that it was told to stop the task.
-    if known.has_timed_out() {
+    // The node knows only that it was told to stop the task. A task that it reports as complete had ended before that.
+    if known.has_timed_out() && reported.state != TaskState::Complete {
         status.error.clone_from(&known.error);
         if status.state.has_ended() {
             status.state = status.state.max(TaskState::Failed);

@@ -288,7 +288,8 @@ impl Slots {
     /// The last task that has crashed, or else one that does not run yet.
     fn culprit(&self, service: &Service, tasks: &[Task]) -> Option<Task> {
         let is_news = |it: &&Task| {
-            (has_failed(it) || has_crashed(service, it)) && !self.ended.contains(&it.id)
+            (has_failed(it) || has_crashed(service, it) || has_timed_out(service, it))
+                && !self.ended.contains(&it.id)
         };
         let crashed = tasks.iter().filter(is_news).max_by_key(|it| it.since);
         let waiting = tasks
