@@ -11,8 +11,11 @@ use model::spec::ServiceSpec;
 use self::verdict::Verdict;
 use crate::change::{SpecChange, classify, is_same_in_files};
 use crate::draft::Draft;
-use crate::object::{Kind, Outcome, SavedRevision, Service, StackHistory, stack_of};
-use crate::state::State;
+use crate::object::{
+    Kind, Network, Outcome, SavedRevision, Service, StackHistory, Task, is_placed, is_wanted,
+    stack_of,
+};
+use crate::state::{Key, State};
 use crate::time::Time;
 use crate::timers::Timers;
 
@@ -41,6 +44,10 @@ pub(crate) fn decide(draft: &mut Draft, timers: &mut Timers) -> Vec<String> {
             Some(Verdict::Works(since)) if since.after(SETTLING) > draft.time() => {
                 timers.set(id, Some(since.after(SETTLING)));
             }
+            // The end of a rollback removes networks, which stopping tasks still need.
+            Some(Verdict::Works(_)) if awaits_stopping_tasks(draft, id) => {
+                timers.set(id, Some(draft.time().after(Duration::from_secs(1))));
+            }
             Some(Verdict::Works(_)) => {
                 let unattended = draft.get::<StackHistory>(id).filter(|history| {
                     history.is_rolling_back && history.held_at(draft.time()).is_none()
@@ -53,6 +60,19 @@ pub(crate) fn decide(draft: &mut Draft, timers: &mut Timers) -> Vec<String> {
         }
     }
     rolled_back
+}
+
+/// Whether a stack is rolling back, and a task on one of its networks is stopping on a node that is up.
+fn awaits_stopping_tasks(state: &State, history: Id) -> bool {
+    let history = state.get::<StackHistory>(history);
+    let Some(history) = history.filter(|history| history.is_rolling_back) else {
+        return false;
+    };
+    let networks = state.stack_candidates::<Network>(&history.name);
+    let mut tasks = networks.flat_map(|network| state.candidates::<Task>(Key::Network(network.id)));
+    tasks.any(|task| {
+        !is_wanted(task) && is_placed(task) && task.node.is_some_and(|node| !state.is_down(node))
+    })
 }
 
 /// The verdict about the running release, if that has no outcome yet.
