@@ -1,6 +1,5 @@
 //! Counts the failures and restarts of each service, before the reaper removes their tasks.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::spec::TaskSpec;
@@ -89,7 +88,7 @@ fn note_ending(draft: &mut Draft, task: &Task) {
             series: if has_spec(draft, known, &task.spec) {
                 known.series.clone()
             } else {
-                BTreeMap::new()
+                Vec::new()
             },
             ..TaskEndings::clone(known)
         },
@@ -101,7 +100,7 @@ fn note_ending(draft: &mut Draft, task: &Task) {
             failed_at: Vec::new(),
             last,
             generation,
-            series: BTreeMap::new(),
+            series: Vec::new(),
         },
     };
     let service = draft.get::<Service>(id);
@@ -121,16 +120,17 @@ fn note_ending(draft: &mut Draft, task: &Task) {
 
 fn continue_series(endings: &mut TaskEndings, task: &Task) {
     let (all, now) = (&mut endings.series, task.status.since);
-    all.retain(|_, series| now.since(series.last) <= MAX_GAP);
-    if all.len() >= MAX_SERIES && !all.contains_key(&task.slot) {
-        return;
+    all.retain(|series| now.since(series.last) <= MAX_GAP);
+    if let Some(series) = all.iter_mut().find(|series| series.slot == task.slot) {
+        series.longest_gap = series.longest_gap.max(now.since(series.last));
+        (series.count, series.last) = (series.count + 1, now);
+    } else if all.len() < MAX_SERIES {
+        all.push(EndingSeries {
+            slot: task.slot,
+            count: 1,
+            first: now,
+            last: now,
+            longest_gap: Duration::ZERO,
+        });
     }
-    let series = all.entry(task.slot).or_insert(EndingSeries {
-        count: 0,
-        first: now,
-        last: now,
-        longest_gap: Duration::ZERO,
-    });
-    series.longest_gap = series.longest_gap.max(now.since(series.last));
-    (series.count, series.last) = (series.count + 1, now);
 }

@@ -43,18 +43,16 @@ docker service rm greedy
 # Each way of being down has a reason and a command.
 create nowhere --mode global --constraint node.labels.a==b web:1
 trouble() {
-    api n1 /netd/v1/overview | python3 -c '
-import json, sys
-[print(it["Reason"], it["Remedy"]) for it in json.load(sys.stdin)["Services"] if it["Name"] == sys.argv[1]]' "$1"
+    { netctl problems --format "{{if eq .Object \"$1\"}}{{.Cause}} {{.Next}}{{end}}" || true; } | grep .
 }
 for limit in 0 1 5; do
     docker swarm update --task-history-limit $limit
     create daemon$limit --restart-delay 1h web:1 true
     create spent$limit --restart-condition none web:1 false
-    eventually prints "*foreground netctl service logs daemon$limit" trouble daemon$limit
+    eventually prints "*foreground* netctl service logs daemon$limit" trouble daemon$limit
     eventually prints "*exit (1)*no further attempt netctl service restart spent$limit" trouble spent$limit
     prints '*node.labels.a==b netctl node ls' trouble nowhere
-    prints '*node.hostname==nowhere* netctl node ls' trouble stuck
+    prints '*node.hostname==nowhere* netctl service ps --no-trunc stuck' trouble stuck
 done
 
 prints 3 query 'netd_nodes{state="ready"}'

@@ -1,6 +1,5 @@
 //! Tasks.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -208,12 +207,13 @@ pub struct TaskEndings {
     pub generation: u64,
     /// The slots whose tasks have lately ended unexpectedly, with that task's spec.
     #[serde(default)]
-    pub series: BTreeMap<Slot, EndingSeries>,
+    pub series: Vec<EndingSeries>,
 }
 
 /// Unexpected endings in one slot that have followed each other closely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndingSeries {
+    pub slot: Slot,
     pub count: u64,
     pub first: Time,
     pub last: Time,

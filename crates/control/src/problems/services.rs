@@ -286,7 +286,7 @@ impl<'a> Rules<'a> {
 
     fn repeated_endings(&self) -> Option<Problem> {
         let endings = self.state.get::<TaskEndings>(self.service.id)?;
-        let failing = endings.series.values();
+        let failing = endings.series.iter();
         let failing = failing.filter(|series| series.failing_until() > Some(self.now));
         let first = failing.clone().map(|series| series.first).min()?;
         let wanted = self.tasks().filter(|task| task.is_wanted());

@@ -37,7 +37,7 @@ create web --replicas 4 web:1
 runs web 4
 prints 'n1 n1 n3 n3' sorted running web '{{.Node}}'
 
-netctl service create --name nightly --schedule manual --constraint node.hostname==n3 --image web:1 sleep 1d >/dev/null
+netctl service create --name nightly --schedule manual --stop-grace-period 1h --constraint node.hostname==n3 --image web:1 sleep 1d >/dev/null
 netctl service run --detach nightly >/dev/null
 runs nightly 1
 runs db 1
@@ -45,6 +45,11 @@ netctl node update --detach --availability drain n3 >&2
 leads_on volume-stuck data
 netctl node update --availability active n3 >&2
 netctl address create "${NODE%.*}.50" --constraint node.hostname==n3 >&2
+
+# The job's task ignores the signal, so the node loses its power while it shuts down.
+nsenter --net="/run/netns/$LAB-n3" "$PROGRAMS/netd" shutdown --socket "$PWD/n3.sock" --instance "$LAB-n3" --state-dir "$PWD/n3" &
+leads_on node-not-ready n3
+kill $!
 daemon kill n3
 leads_on node-down n3
 leads_on address-fault "${NODE%.*}.50"
@@ -53,9 +58,6 @@ eventually prints '*Node n3 is down*  - Service db lacks tasks*volume data on n3
 leads_on tasks-missing db
 netctl address rm "${NODE%.*}.50" >&2
 
-ip -n "$LAB-n2" link set eth0 mtu 600
-leads_on node-not-ready n2
-ip -n "$LAB-n2" link set eth0 mtu 1500
 on n2 swarm leave >&2
 leads_on node-left n2
 prints 'n1 n3' sorted docker node ls --format '{{.Hostname}}'
