@@ -27,6 +27,10 @@ pub enum StackRefusal {
         "stack {name} has no release {number} that can be restored: see `netctl stack history {name}`"
     )]
     NoSuchRelease { name: String, number: u64 },
+    #[error(
+        "release {number} of stack {name} has failed, so a rollback cannot restore it: to try that release again, deploy its files"
+    )]
+    FailedRelease { name: String, number: u64 },
     #[error("pruning would leave stack {0} without services: run `netctl stack rm {0}`")]
     PruneAll(String),
     #[error(
@@ -71,6 +75,7 @@ impl StackRefusal {
             Self::Foreign { .. } => CommandErrorKind::AlreadyExists,
             Self::NoEarlierRelease(_)
             | Self::NoSuchRelease { .. }
+            | Self::FailedRelease { .. }
             | Self::OtherData { .. }
             | Self::NotInternal
             | Self::Held { .. }

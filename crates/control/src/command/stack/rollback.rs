@@ -52,6 +52,14 @@ pub fn roll_back_stack(
         .or(history.rollback_target().map(|release| release.number));
     let number = number.ok_or_else(no_release)?;
     let wanted = with_later_settings(&next, &history, number).ok_or_else(no_release)?;
+    // Its saved revision may lack the services that waited for the failed one, and a rollback runs no job.
+    if history
+        .release(number)
+        .is_some_and(|release| matches!(release.outcome, Outcome::Failed(_)))
+    {
+        let name = name.to_owned();
+        return Err(StackRefusal::FailedRelease { name, number }.into());
+    }
     let is_repeated = history.is_rolling_back && number == history.running;
     let mut change = Transition::new(&next, name, &wanted, Direction::Rollback);
     if let Some((service, target)) = change.other_data().filter(|_| !request.is_forced) {

@@ -180,6 +180,23 @@ fn the_leader_finishes_a_rollback_whose_client_has_left() {
 }
 
 #[test]
+fn no_rollback_makes_a_failed_release_good() {
+    let mut world = after(
+        world(),
+        &[Event::Good("a"), Event::Failed("x"), Event::Rollback],
+    );
+    let request = StackRollback {
+        to: Some(2),
+        ..BACK
+    };
+    let (_, text) = world.refusal(|draft| roll_back_stack(draft, SHOP, request));
+    assert!(
+        text.starts_with("release 2 of stack shop has failed"),
+        "{text}"
+    );
+}
+
+#[test]
 fn failed_deploys_displace_no_good_release() {
     let failures = [Event::Failed("x"), Event::Failed("y")].repeat(8);
     let world = after(world(), &[&[Event::Good("a")][..], &failures].concat());
