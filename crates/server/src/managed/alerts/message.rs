@@ -93,8 +93,13 @@ impl OpenProblem {
             cause,
             ..
         } = &self.problem;
+        let severity = if self.problem.is_critical {
+            ", critical"
+        } else {
+            ""
+        };
         let mut lines = vec![
-            format!("{title} ({code}, since {})", seconds(*since)),
+            format!("{title} ({code}{severity}, since {})", seconds(*since)),
             format!("  {cause}"),
             format!("  {}", self.problem.next_step()),
         ];
