@@ -61,7 +61,11 @@ impl Reports {
             let is_newer = is_newer(reported, &task.status);
             if is_newer {
                 draft.change(*id, |task: &mut Task| {
-                    task.status = merged(&task.status, reported, now)
+                    // The run has succeeded before its node heard of the time limit.
+                    if task.status.has_timed_out() && reported.state == TaskState::Complete {
+                        task.desired = TaskState::Complete;
+                    }
+                    task.status = merged(&task.status, reported, now);
                 });
             }
             if reported.state == TaskState::Running || !reported.directories.is_empty() {

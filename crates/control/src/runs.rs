@@ -60,7 +60,7 @@ pub(crate) fn end(draft: &mut Draft) {
     for id in draft.services_with_changes() {
         let job = draft
             .get::<Service>(id)
-            .filter(|it| it.runs.is_some() && !it.is_idle());
+            .filter(|job| job.runs.is_some() && (!job.is_idle() || has_late_success(draft, job)));
         if let Some(result) = job.and_then(|it| result(draft, it)) {
             draft.change(id, |it: &mut Service| {
                 if let Some(runs) = &mut it.runs {
@@ -69,6 +69,18 @@ pub(crate) fn end(draft: &mut Draft) {
             });
         }
     }
+}
+
+/// Whether this decision learns of a success in the last run, which has failed at its time limit while the node was away.
+fn has_late_success(draft: &Draft, job: &Service) -> bool {
+    let last = job.runs.as_ref().and_then(|runs| runs.last.as_ref());
+    last.is_some_and(|last| last.iteration == job.iteration)
+        && draft.tasks_of(job.id).any(|task| {
+            let before = draft.base().get::<Task>(task.id);
+            task.iteration == job.iteration
+                && task.status.state == TaskState::Complete
+                && before.is_some_and(|before| before.status.has_timed_out())
+        })
 }
 
 /// Skips the due times since a backup, and ends the runs in it: the lost cluster may have completed them.

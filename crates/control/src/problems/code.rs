@@ -88,7 +88,7 @@ codes! {
         "Too many tasks have failed in an update or a rollback. See [Updates](../applications/updates.md)."
         "`service rollback`, or `service ps` for a rollback";
     JobFailed "job-failed" "service" Warning "Job {} has failed"
-        "The last run of a scheduled job has failed, or another job has no attempts left. It ends with a run that succeeds. See [Jobs](../applications/jobs.md)."
+        "The last run of a scheduled job has failed, or another job has no attempts left. It ends with a run that succeeds, or when the job is removed. See [Jobs](../applications/jobs.md)."
         "`service logs`, or `service ps` if no task has started";
     JobLate "job-late" "service" Warning "Job {} is late"
         "A scheduled run has had no node for a minute, has kept the next run waiting for a minute, or is on a node that is down."

@@ -240,12 +240,16 @@ impl<'a> Rules<'a> {
             .filter(|task| task.iteration == self.service.iteration);
         let tasks = Vec::from_iter(tasks.cloned());
         let slots = tasks.chunk_by(|one, next| one.slot == next.slot);
-        let lost = slots.filter_map(|slot| {
-            let last = slot
-                .iter()
-                .max_by_key(|task| (task.is_wanted(), task.age()))?;
-            (self.is_given_up(last) && !is_followed(self.service, last, slot)).then_some(last)
-        });
+        let is_job = self.service.spec.mode.is_job();
+        let is_done = |task: &Arc<Task>| is_job && task.status.state == TaskState::Complete;
+        let lost = slots
+            .filter(|slot| !slot.iter().any(is_done))
+            .filter_map(|slot| {
+                let last = slot
+                    .iter()
+                    .max_by_key(|task| (task.is_wanted(), task.age()))?;
+                (self.is_given_up(last) && !is_followed(self.service, last, slot)).then_some(last)
+            });
         let task = lost.max_by_key(|task| task.status.since)?;
         let mut cause = self.ending(task);
         if !task.status.has_timed_out() {

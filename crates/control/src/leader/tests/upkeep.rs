@@ -152,25 +152,41 @@ fn a_hung_run_fails_at_its_time_limit_and_the_schedule_goes_on() {
 
 #[test]
 fn a_success_that_is_reported_after_the_time_limit_counts() {
-    let mut lab = Lab::new(1);
-    let job = create_after_upgrade(&mut lab, limited(SINGLE, "10s"));
-    lab.pass(Duration::from_secs(1));
-    let task = lab.running(job)[0].clone();
-    lab.time = lab.time.after(Duration::from_secs(10));
-    lab.leader = Leader::new(&lab.state);
-    lab.decide();
-    assert!(
-        lab.state
-            .get::<Task>(task.id)
-            .unwrap()
-            .status
-            .has_timed_out()
-    );
-    end(&mut lab, &task, TaskState::Complete);
-    lab.pass(Duration::from_secs(1));
-    let states = lab.state.tasks_of(job).map(|task| task.status.state);
-    assert_eq!(Vec::from_iter(states), [TaskState::Complete]);
-    assert_eq!(lab.problems(), []);
+    for (is_scheduled, is_node_down) in [(false, false), (false, true), (true, false), (true, true)]
+    {
+        let mut lab = Lab::new(1);
+        let mut spec = limited(SINGLE, "10s");
+        if is_scheduled {
+            spec.labels
+                .insert(ServiceSpec::SCHEDULE.to_owned(), "manual".to_owned());
+        }
+        let job = create_after_upgrade(&mut lab, spec);
+        if is_scheduled {
+            lab.command(|draft| command::run_job(draft, job).unwrap());
+        }
+        lab.pass(Duration::from_secs(1));
+        let task = lab.running(job)[0].clone();
+        let agents = std::mem::take(&mut lab.agents);
+        if is_node_down {
+            lab.pass(MINUTE);
+        } else {
+            lab.time = lab.time.after(Duration::from_secs(10));
+            lab.leader = Leader::new(&lab.state);
+            lab.decide();
+        }
+        assert!(
+            lab.state
+                .get::<Task>(task.id)
+                .unwrap()
+                .status
+                .has_timed_out()
+        );
+        end(&mut lab, &task, TaskState::Complete);
+        lab.agents = agents;
+        lab.pass(Duration::from_secs(5));
+        let state = lab.state.get::<Task>(task.id).unwrap().status.state;
+        assert_eq!((state, lab.problems()), (TaskState::Complete, Vec::new()));
+    }
 }
 
 #[test]
