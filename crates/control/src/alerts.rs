@@ -4,6 +4,7 @@
 //! and the end of each such problem. A driver beside the leader sends what is [`owed`], and records the delivery afterwards. So a new
 //! leader repeats a message rather than lose it.
 
+mod line;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use crate::object::{Alert, AlertFormat, Announcement, Delivery, Meta, ProblemRec
 use crate::problems::{Code, Problem, is_short, open_records};
 use crate::state::State;
 use crate::time::Time;
+pub use line::{Line, Step};
 
 /// Most records that one transaction changes, and most problems in one message. The next one has the rest.
 const MAX_BATCH: usize = 2000;
@@ -44,9 +46,11 @@ impl Owed {
 }
 
 /// Brings the records to the present `problems`. The records were right at the time `not_before`; `Time(0)` if that is unknown.
-pub fn record(draft: &mut Draft, problems: &[Problem], not_before: Time) {
+///
+/// Returns whether the problems had exactly their records already. Then no further call is needed until a problem or a record changes.
+pub fn record(draft: &mut Draft, problems: &[Problem], not_before: Time) -> bool {
     if !draft.has_format_10() {
-        return;
+        return false;
     }
     let (state, now) = (draft.base().clone(), draft.time());
     let mut open = open_records(&state);
@@ -83,6 +87,7 @@ pub fn record(draft: &mut Draft, problems: &[Problem], not_before: Time) {
             changed.push(record);
         }
     }
+    let is_settled = changed.is_empty() && state.all::<ProblemRecord>().count() == problems.len();
     // A receiver hears of no end before the service has its tasks, even if their cause to wait has gone.
     open.retain(|key, record| {
         record.announced.is_empty()
@@ -103,6 +108,7 @@ pub fn record(draft: &mut Draft, problems: &[Problem], not_before: Time) {
         draft.put(record);
     }
     forget_ended(draft);
+    is_settled
 }
 
 /// Removes the records that no receiver waits for.

@@ -27,6 +27,7 @@ pub(crate) use restore::awaited_restore;
 pub use restore::{RestoreSource, inherit, left_out, lost_together, new_place};
 pub use schedule::request;
 pub(crate) use schedule::{decide, note_all_labels, request_all, reset_all};
+pub(crate) use subject::subjects_among;
 pub use subject::{Subject, subjects, together};
 pub(crate) use warnings::exclusions;
 pub use warnings::{exposed_password, returned_copies, uncovered, unused_labels};

@@ -10,22 +10,22 @@ mod nodes;
 mod services;
 #[cfg(test)]
 mod tests;
+mod tracker;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use model::Id;
 
 use crate::command_line::netctl;
-use crate::object::{
-    Alert, BackupRecord, Cluster, Network, Node, ProblemRecord, Service, Task, TaskEndings,
-};
-use crate::state::{Key, State};
+use crate::object::{Alert, ProblemRecord};
+use crate::state::State;
 use crate::time::Time;
 pub use code::Code;
 pub(crate) use services::is_short;
 pub use services::{given_up, is_late, recent_failures};
+pub use tracker::Tracker;
 
 /// Maximum length of a cause in bytes. It may quote the output of programs.
 const MAX_CAUSE: usize = 1024;
@@ -72,107 +72,6 @@ pub struct Isolation {
     pub silent: BTreeMap<Id, Time>,
 }
 
-/// The problems of the last state, by object.
-#[derive(Debug, Default)]
-pub struct Tracker {
-    state: State,
-    of_nodes: BTreeMap<Id, Vec<Problem>>,
-    of_services: BTreeMap<Id, Problem>,
-    /// The services that can get a problem without a change of the state.
-    timed: BTreeSet<Id>,
-}
-
-impl Tracker {
-    /// All problems: the critical ones first, then the oldest, each followed by its effects.
-    pub fn list(&mut self, state: &State, observed: &Observations, now: Time) -> Vec<Problem> {
-        let seen = observed
-            .isolation
-            .as_ref()
-            .map(|isolation| nodes::as_seen(state, isolation));
-        let state = seen.as_ref().unwrap_or(state);
-        self.update(state, now);
-        let known = self.of_nodes.values().flatten();
-        let mut all = Vec::from_iter(known.chain(self.of_services.values()).cloned());
-        all.extend(data::of_volumes(state, now));
-        all.extend(data::of_backups(state, now));
-        all.extend(of_addresses(&observed.addresses, now));
-        all.extend(state.all::<Alert>().filter_map(|alert| of_alert(alert)));
-        let records = open_records(state);
-        for problem in &mut all {
-            if let Some(record) = records.get(problem.key.as_str()) {
-                problem.since = record.since;
-            }
-        }
-        if let Some(isolation) = &observed.isolation {
-            nodes::add_lost_quorum(state, isolation, &mut all);
-        }
-        group(all)
-    }
-
-    /// Whether the last list can change by time alone.
-    #[must_use]
-    pub fn depends_on_time(&self) -> bool {
-        let has_due_backup = || {
-            crate::backups::subjects(&self.state)
-                .into_iter()
-                .filter_map(|subject| subject.record(&self.state))
-                .any(BackupRecord::is_pending)
-        };
-        !self.of_services.is_empty() || !self.timed.is_empty() || has_due_backup()
-    }
-
-    fn update(&mut self, state: &State, now: Time) {
-        let old = std::mem::replace(&mut self.state, state.clone());
-        let mut nodes = BTreeSet::from_iter(state.changed_since::<Node>(&old).map(|node| node.id));
-        let mut services = BTreeSet::from_iter(self.of_services.keys().copied());
-        services.extend(&self.timed);
-        services.extend(state.changed_since::<Service>(&old).map(|new| new.id));
-        services.extend(state.changed_since::<TaskEndings>(&old).map(|new| new.id));
-        services.extend(state.changed_since::<Task>(&old).map(|task| task.service));
-        let on_nodes = nodes.iter().flat_map(|node| state.tasks_on(*node));
-        services.extend(on_nodes.map(|task| task.service));
-        if !nodes.is_empty() {
-            services.extend(state.candidates::<Service>(Key::Global).map(|any| any.id));
-        }
-        // These wait for the tasks of other services.
-        services.extend(
-            state
-                .candidates::<Service>(Key::Guest)
-                .map(|guest| guest.id),
-        );
-        let claimants = state
-            .changed_since::<crate::Volume>(&old)
-            .flat_map(|volume| &volume.services)
-            .filter_map(|name| state.named::<Service>(name));
-        services.extend(claimants.map(|service| service.id));
-        nodes.extend(self.of_nodes.keys());
-        if state.changed_since::<Network>(&old).next().is_some()
-            || state.changed_since::<Cluster>(&old).next().is_some()
-        {
-            nodes.extend(state.all::<Node>().map(|node| node.id));
-        }
-        for id in nodes {
-            let problems = state.get(id).map(|node| nodes::of(state, node));
-            match problems.filter(|problems| !problems.is_empty()) {
-                Some(problems) => self.of_nodes.insert(id, problems),
-                None => self.of_nodes.remove(&id),
-            };
-        }
-        for id in services {
-            let service = state.get::<Service>(id);
-            match service.and_then(|service| services::of(state, service, now)) {
-                Some(problem) => self.of_services.insert(id, problem),
-                None => self.of_services.remove(&id),
-            };
-            if service.is_some_and(|service| services::depends_on_time(state, service)) {
-                self.timed.insert(id);
-            } else {
-                self.timed.remove(&id);
-            }
-        }
-    }
-}
-
 impl Problem {
     fn new(code: Code, object: &str, cause: &str, since: Time, next: String) -> Self {
         Self {
@@ -197,25 +96,6 @@ pub(crate) fn open_records(state: &State) -> BTreeMap<&str, &Arc<ProblemRecord>>
         .all::<ProblemRecord>()
         .filter(|record| record.ended.is_none());
     open.map(|record| (record.key.as_str(), record)).collect()
-}
-
-/// Sorts the problems, and makes each effect name a first cause that is in the list.
-fn group(mut all: Vec<Problem>) -> Vec<Problem> {
-    let rank = |problem: &Problem| (!problem.is_critical, problem.since, problem.key.clone());
-    let known = BTreeMap::from_iter(all.iter().map(|problem| {
-        let entry = (problem.effect_of.clone(), rank(problem));
-        (problem.key.clone(), entry)
-    }));
-    for problem in &mut all {
-        let listed = |key: &Option<String>| key.clone().filter(|key| known.contains_key(key));
-        let causes = std::iter::successors(listed(&problem.effect_of), |key| listed(&known[key].0));
-        problem.effect_of = causes.last();
-    }
-    all.sort_by_cached_key(|problem| {
-        let first = problem.effect_of.as_ref().unwrap_or(&problem.key);
-        (&known[first].1, problem.effect_of.is_some(), rank(problem))
-    });
-    all
 }
 
 fn of_addresses(faults: &[(IpAddr, String)], now: Time) -> impl Iterator<Item = Problem> {

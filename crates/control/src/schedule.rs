@@ -84,14 +84,19 @@ impl Schedule {
         split_zone(&self.expression).0.unwrap_or(&self.zone)
     }
 
-    /// Whether an expression names its time zone.
-    pub(crate) fn has_zone(expression: &str) -> bool {
-        split_zone(expression).0.is_some()
+    /// The reason why a zone in an expression, or one beside it, has no effect.
+    pub(crate) fn unused_zone(expression: &str, has_other_zone: bool) -> Option<&'static str> {
+        let (zone, rest) = split_zone(expression);
+        if interval(rest).is_some() {
+            return (zone.is_some() || has_other_zone).then_some("`@every` counts in UTC");
+        }
+        (zone.is_some() && has_other_zone)
+            .then_some("the zone in the schedule takes the place of the label's")
     }
 
     /// Whether a leader of 0.10.0 would find no next time for an expression, and so end the schedule.
     pub(crate) fn needs_format_10(expression: &str) -> bool {
-        Self::has_zone(expression) || interval(expression.trim()).is_some()
+        split_zone(expression).0.is_some() || interval(expression.trim()).is_some()
     }
 
     /// Becomes another schedule. An equal one keeps the time that is due.
@@ -209,6 +214,21 @@ fn interval(expression: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_zone_has_no_effect_on_an_interval_or_beside_another_zone() {
+        for (expression, has_label, is_unused) in [
+            ("0 3 * * *", true, false),
+            ("TZ=Asia/Tokyo 0 3 * * *", false, false),
+            ("TZ=Asia/Tokyo 0 3 * * *", true, true),
+            ("@every 1h", false, false),
+            ("@every 1h", true, true),
+            ("CRON_TZ=Asia/Tokyo @every 1h", false, true),
+        ] {
+            let reason = Schedule::unused_zone(expression, has_label);
+            assert_eq!(reason.is_some(), is_unused, "{expression}");
+        }
+    }
 
     #[test]
     fn a_nightly_time_is_due_once_when_summer_time_begins_or_ends() {

@@ -84,11 +84,11 @@ async fn of_cluster(agent: &ThisNode) -> Result<Vec<Finding>, Refusal> {
     };
     let isolation = problems::confirm_quorum(agent, &manager).await;
     let own = agent.state.borrow().node.to_string();
-    let mut all = problems::find(agent, &manager, isolation).await?;
-    all.retain(|problem| {
+    let all = problems::find(agent, &manager, isolation).await?;
+    let others = all.iter().filter(|problem| {
         ![Code::DiskFull, Code::NodeFault].contains(&problem.code) || problem.object != own
     });
-    let findings = all.into_iter().map(|problem| {
+    let findings = others.cloned().map(|problem| {
         // `netctl cluster upgrade` stops at a check that fails, and judges nodes and services by itself.
         let (name, verdict) = match problem.code.topic() {
             "backup" => ("backup", Verdict::Fail),

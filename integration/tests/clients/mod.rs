@@ -49,6 +49,11 @@ fn the_next_command_of_each_problem_works() -> Result<()> {
 }
 
 #[test]
+fn the_next_command_works_for_two_copies_and_for_an_overdue_backup() -> Result<()> {
+    run("problems/data")
+}
+
+#[test]
 fn alerts_outlast_a_failing_receiver_the_leader_and_the_quorum() -> Result<()> {
     run("problems/alerts")
 }

@@ -42,6 +42,7 @@ pub(super) const TESTS: &[Tool] = &[
     DIG,
     DOCKERD,
     ETCD,
+    ("faketime", "faketime"),
     ("git", "git"),
     HAPROXY,
     ("iptables-legacy", "iptables"),

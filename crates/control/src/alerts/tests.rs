@@ -59,7 +59,7 @@ fn cluster(format: AlertFormat) -> (World, Id) {
 /// One second of the driver, which keeps nothing between its ticks. Returns the delivered message.
 fn tick(world: &mut World, alert: Id, problems: &[Problem], is_up: bool) -> Owed {
     let last = world.time;
-    world.decide(|draft| record(draft, problems, last));
+    world.decide(|draft| _ = record(draft, problems, last));
     let message = owed(&world.state, world.state.get(alert).unwrap(), world.time);
     if !message.is_empty() {
         let result = is_up.then_some(()).ok_or("down");
@@ -141,7 +141,7 @@ fn the_records_for_a_dead_receiver_are_bounded_and_go_with_it() {
     }
     assert_eq!(world.state.all::<ProblemRecord>().count(), MAX_ENDED);
     world.decide(|draft| draft.remove::<Alert>(alert));
-    world.decide(|draft| record(draft, &[], Time(0)));
+    world.decide(|draft| _ = record(draft, &[], Time(0)));
     assert_eq!(world.state.all::<ProblemRecord>().count(), 0);
 }
 
@@ -207,4 +207,73 @@ fn no_end_is_posted_before_the_service_has_its_tasks() {
         })
     });
     assert_eq!(tick(&mut world, alert, &[], true).ended.len(), 1);
+}
+
+#[test]
+fn a_lost_quorum_is_posted_once_and_its_end_even_without_its_beginning() {
+    // Each column is a second. `x` lacks the quorum, `!` is a receiver that is down, `+` and `-` are messages.
+    for (course, receiver, expected) in [
+        ("xxxxxx..", "        ", "   +  - "),
+        ("xx.xx.xx.", "         ", "         "),
+        ("xxxx.xxxx.", "          ", "   +-   +-"),
+        ("xxxxxxxx.", "   !!    ", "      + -"),
+        ("xxxxx....", "   !!    ", "      -  "),
+    ] {
+        let (world, alert) = cluster(AlertFormat::Json);
+        let alert = world.state.get::<Alert>(alert).unwrap();
+        let (mut line, mut lost) = (Line::default(), None);
+        let seconds = course.chars().zip(receiver.chars()).zip(1..);
+        let messages = seconds.map(|((state, receiver), second)| {
+            let now = Time(second * 1000);
+            lost = (state == 'x').then(|| lost.unwrap_or(now));
+            if line.outage_due(alert, lost).is_some_and(|due| due <= now) {
+                line.note_outage(problem("quorum", now, None));
+            }
+            let (step, mark) = match line.next(lost.is_none(), now) {
+                Some(step @ Step::QuorumLost) => (step, '+'),
+                Some(step @ Step::QuorumBack(..)) => (step, '-'),
+                Some(Step::Recorded) | None => return ' ',
+            };
+            line.start(step, now);
+            if receiver == '!' {
+                line.fail(Duration::ZERO, now);
+                return ' ';
+            }
+            line.succeed();
+            mark
+        });
+        assert_eq!(String::from_iter(messages), expected, "{course}");
+    }
+}
+
+#[test]
+fn pauses_double_up_to_a_minute_and_a_receiver_may_ask_for_ten() {
+    let mut line = Line::default();
+    let mut pause = |asked| {
+        line.fail(asked * SECOND, Time(0));
+        (1..).find(|second| line.next(true, Time(second * 1000)).is_some())
+    };
+    let pauses = [0, 0, 0, 0, 0, 0, 0, 0, 90, 86_400].map(|asked| pause(asked).unwrap());
+    assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60, 90, 600]);
+}
+
+#[test]
+fn the_records_are_settled_only_when_each_has_its_problem() {
+    let (mut world, alert) = cluster(AlertFormat::Json);
+    let problems = [problem("web", Time(0), None)];
+    let is_settled = |world: &World, problems: &[Problem]| {
+        record(
+            &mut Draft::new(&world.state, world.time, 0),
+            problems,
+            Time(0),
+        )
+    };
+    assert!(is_settled(&world, &[]) && !is_settled(&world, &problems));
+    for _ in 0..5 {
+        tick(&mut world, alert, &problems, true);
+    }
+    assert!(is_settled(&world, &problems) && !is_settled(&world, &[]));
+    // The record stays while the receiver is owed the end.
+    tick(&mut world, alert, &[], false);
+    assert!(!is_settled(&world, &[]));
 }

@@ -170,23 +170,36 @@ impl Subject {
 
 /// All volumes with an owner, and all other data of nodes.
 pub(super) fn of_files(state: &State) -> impl Iterator<Item = Subject> {
-    let volumes = state
-        .all::<Volume>()
-        .filter(|volume| volume.owner.is_some());
-    let data = state.all::<NodeData>().map(|data| Subject::Data(data.id));
-    volumes.map(|volume| Subject::Volume(volume.id)).chain(data)
+    files_among(state, state.all())
 }
 
 /// Those of all files, and of the cluster.
 #[must_use]
 pub fn subjects(state: &State) -> Vec<Subject> {
+    subjects_among(state, state.all()).collect()
+}
+
+/// The same with only some of the volumes.
+pub(crate) fn subjects_among<'a>(
+    state: &'a State,
+    volumes: impl Iterator<Item = &'a Arc<Volume>>,
+) -> impl Iterator<Item = Subject> {
     let of_cluster = [
         Subject::State,
         Subject::Survey,
         Subject::Retention,
         Subject::Check,
     ];
-    of_files(state).chain(of_cluster).collect()
+    files_among(state, volumes).chain(of_cluster)
+}
+
+fn files_among<'a>(
+    state: &'a State,
+    volumes: impl Iterator<Item = &'a Arc<Volume>>,
+) -> impl Iterator<Item = Subject> {
+    let volumes = volumes.filter(|volume| volume.owner.is_some());
+    let data = state.all::<NodeData>().map(|data| Subject::Data(data.id));
+    volumes.map(|volume| Subject::Volume(volume.id)).chain(data)
 }
 
 /// Files with all covered ones that a task or container writes beside them, or beside one of those.

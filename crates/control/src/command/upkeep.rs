@@ -98,16 +98,10 @@ pub(super) fn warnings(spec: &ServiceSpec) -> Vec<String> {
             ));
         }
     }
-    if has(ServiceSpec::TIME_ZONE)
-        && spec
-            .any_label(ServiceSpec::SCHEDULE)
-            .is_some_and(Schedule::has_zone)
-    {
-        all.push(format!(
-            "the label {} of {name} has no effect: its schedule names a time zone",
-            ServiceSpec::TIME_ZONE
-        ));
-    }
+    let schedule = spec.any_label(ServiceSpec::SCHEDULE);
+    let reason =
+        schedule.and_then(|schedule| Schedule::unused_zone(schedule, has(ServiceSpec::TIME_ZONE)));
+    all.extend(reason.map(|reason| format!("a time zone of {name} has no effect: {reason}")));
     if let Some(reason) = backups::own_dump_obstacle(spec).filter(|_| has(backups::COMMAND)) {
         all.push(format!(
             "only the files of {name} are backed up, and {} is not used: {reason}",

@@ -4,12 +4,12 @@ use super::nodes::down_key;
 use super::{Code, Problem, netctl};
 use crate::backups::{self, BackupState, Subject};
 use crate::object::{BackupRecord, Node, Service, Volume};
-use crate::state::State;
+use crate::state::{Key, State};
 use crate::time::Time;
 use crate::volumes::unnamed::may_have;
 
 pub(super) fn of_volumes(state: &State, now: Time) -> impl Iterator<Item = Problem> {
-    state.all::<Volume>().flat_map(move |volume| {
+    state.candidates::<Volume>(Key::Notable).flat_map(move |volume| {
         let problem = |code, cause: String, since| {
             let next = netctl(&["volume", "ls", "--no-trunc"]);
             Problem::new(code, &volume.name, &cause, since, next)
@@ -57,8 +57,17 @@ fn other_copy(state: &State, volume: &Volume) -> Option<String> {
 }
 
 pub(super) fn of_backups(state: &State, now: Time) -> impl Iterator<Item = Problem> {
-    let subjects = backups::subjects(state).into_iter();
-    subjects.filter_map(move |subject| of_backup(state, subject, now))
+    notable_subjects(state).filter_map(move |subject| of_backup(state, subject, now))
+}
+
+/// Whether a backup can become overdue.
+pub(super) fn has_due_backup(state: &State) -> bool {
+    let mut records = notable_subjects(state).filter_map(|subject| subject.record(state));
+    records.any(BackupRecord::is_pending)
+}
+
+fn notable_subjects(state: &State) -> impl Iterator<Item = Subject> {
+    backups::subjects_among(state, state.candidates(Key::Notable))
 }
 
 fn of_backup(state: &State, subject: Subject, now: Time) -> Option<Problem> {

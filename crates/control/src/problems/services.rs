@@ -12,12 +12,13 @@ use model::spec::{Mode, RestartCondition};
 use super::data::last_backup;
 use super::nodes::down_key;
 use super::{Code, Problem, netctl};
+use crate::backups::awaited_restore;
 use crate::constraint::meets;
 use crate::endings;
 use crate::new_tasks::takes_task;
 use crate::object::{
-    Node, NodeData, Service, Slot, Task, TaskEndings, TaskState, TaskStatus, UpdateState, Volume,
-    is_placed, is_wanted,
+    EndingSeries, Node, NodeData, Service, Slot, Task, TaskEndings, TaskState, TaskStatus,
+    UpdateState, Volume, is_placed, is_wanted,
 };
 use crate::restart::{END_TIMEOUT, ending_since, is_followed};
 use crate::state::{Key, State};
@@ -50,22 +51,31 @@ pub fn given_up<'a>(state: &'a State, service: &Service) -> Vec<&'a Arc<Task>> {
         let last = slots.entry(task.slot).or_insert(task);
         *last = std::cmp::max_by_key(*last, task, |task| (task.is_wanted(), task.meta.created));
     }
-    let has_place = |task: &Task| match task.slot {
-        Slot::Node(id) => state
-            .get::<Node>(id)
-            .is_some_and(|node| takes_task(node, service)),
-        Slot::Number(_) | Slot::Attachment | Slot::Container => true,
-    };
     let is_given_up = |task: &&Arc<Task>| {
-        task.desired == TaskState::Shutdown && task.status.has_ended_by_itself() && has_place(task)
+        task.desired == TaskState::Shutdown
+            && task.status.has_ended_by_itself()
+            && has_place(state, service, task.slot)
     };
     slots.into_values().filter(is_given_up).collect()
 }
 
-/// Whether a service can get a problem without a change of the state: a run becomes late, or a wait becomes too long.
-pub(super) fn depends_on_time(state: &State, service: &Service) -> bool {
-    service.runs.is_some() && !service.is_idle()
-        || state.tasks_of(service.id).any(|task| is_waiting(task))
+/// Whether the problem of a service can change by time alone, or by objects that the service does not name.
+pub(super) fn is_volatile(state: &State, service: &Service, now: Time) -> bool {
+    let rules = Rules {
+        state,
+        service,
+        now,
+    };
+    if service.runs.is_some() {
+        return !service.is_idle() || rules.scheduled_job().is_some();
+    }
+    let awaits_work =
+        |task: &Arc<Task>| rules.is_making_way(task) || awaited_restore(state, task).is_some();
+    rules.failing_series().next().is_some()
+        || rules
+            .tasks()
+            .filter(|task| is_waiting(task))
+            .any(awaits_work)
 }
 
 /// Whether the service with this name has a slot in which no task runs yet.
@@ -81,6 +91,14 @@ pub(crate) fn is_short(state: &State, name: &str) -> bool {
         *slots.entry(task.slot).or_default() |= task.is_serving() && !state.is_stranded(task);
     }
     slots.values().any(|runs| !runs)
+}
+
+/// Whether a slot still exists: that of a global service goes with its node.
+fn has_place(state: &State, service: &Service, slot: Slot) -> bool {
+    match slot {
+        Slot::Node(id) => (state.get::<Node>(id)).is_some_and(|node| takes_task(node, service)),
+        Slot::Number(_) | Slot::Attachment | Slot::Container => true,
+    }
 }
 
 fn is_waiting(task: &Task) -> bool {
@@ -150,7 +168,7 @@ impl<'a> Rules<'a> {
         if self.is_making_way(task) {
             return None;
         }
-        let next = match crate::backups::awaited_restore(self.state, task) {
+        let next = match awaited_restore(self.state, task) {
             Some(_) => netctl(&["backup", "status"]),
             None => self.list_tasks(),
         };
@@ -185,12 +203,13 @@ impl<'a> Rules<'a> {
     /// The problem of a task whose volume or directory is on a node that is down.
     fn lost_data(&self, task: &Task) -> Option<Problem> {
         let state = self.state;
-        let lost_volume = self.volumes().find_map(|volume| {
+        let lost_volumes = self.volumes().filter_map(|volume| {
             let mut nodes = volume.owner.into_iter().chain(
                 (volume.users.values().map(|user| user.node)).filter(|_| volume.owner.is_none()),
             );
             Some((volume, nodes.find(|node| state.is_down(*node))?))
         });
+        let lost_volume = lost_volumes.min_by_key(|(volume, _)| &volume.name);
         let (node, cause, next) = if let Some((volume, node)) = lost_volume {
             let (name, record) = (&volume.name, &volume.backup);
             let next = if record.awaits_restore {
@@ -270,12 +289,6 @@ impl<'a> Rules<'a> {
     /// Whether the last task of a slot has left work undone.
     fn is_given_up(&self, last: &Task) -> bool {
         let (spec, state) = (&self.service.spec, last.status.state);
-        let has_place = match last.slot {
-            Slot::Node(id) => {
-                (self.state.get::<Node>(id)).is_some_and(|node| takes_task(node, self.service))
-            }
-            Slot::Number(_) | Slot::Attachment | Slot::Container => true,
-        };
         let is_undone = if spec.mode.is_job() {
             // A rollback stops a job, and gives it the earlier spec without a run.
             *last.spec == spec.task
@@ -285,14 +298,14 @@ impl<'a> Rules<'a> {
             // A task that is never to be restarted, and that has succeeded, is a job in all but its mode.
             state != TaskState::Complete || last.spec.restart.condition != RestartCondition::None
         };
-        last.desired == TaskState::Shutdown && has_place && is_undone
+        last.desired == TaskState::Shutdown
+            && has_place(self.state, self.service, last.slot)
+            && is_undone
     }
 
     fn repeated_endings(&self) -> Option<Problem> {
         let endings = self.state.get::<TaskEndings>(self.service.id)?;
-        let failing = endings.series.iter();
-        let failing = failing.filter(|series| series.failing_until() > Some(self.now));
-        let first = failing.clone().map(|series| series.first).min()?;
+        let first = self.failing_series().map(|series| series.first).min()?;
         let wanted = self.tasks().filter(|task| task.is_wanted());
         let slots = BTreeSet::from_iter(wanted.map(|task| task.slot)).len();
         let spec = &self.service.spec.task;
@@ -307,9 +320,16 @@ impl<'a> Rules<'a> {
         Some(Problem {
             task: last.and_then(|task| with_output(task)),
             is_critical: !self.service.spec.mode.is_job()
-                && failing.count() >= slots.min(endings::MAX_SERIES),
+                && self.failing_series().count() >= slots.min(endings::MAX_SERIES),
             ..self.problem(Code::TasksFailing, &cause, first, next)
         })
+    }
+
+    /// The replicas that keep ending.
+    fn failing_series(&self) -> impl Iterator<Item = &EndingSeries> {
+        let endings = self.state.get::<TaskEndings>(self.service.id);
+        let all = endings.into_iter().flat_map(|endings| &endings.series);
+        all.filter(|series| series.failing_until() > Some(self.now))
     }
 
     /// A slot whose task is on a silent node or has ended by itself, and has no successor that runs.

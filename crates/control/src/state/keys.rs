@@ -8,7 +8,9 @@ use model::spec::policy::Policy;
 use model::spec::{Labels, ServiceSpec, Source, TaskSpec, unnamed_volume};
 use model::{Id, Port, Protocol};
 
-use crate::object::{Kind, Object, Published, STACK_LABEL, Service, Task, TaskState, Volume};
+use crate::object::{
+    Kind, LoadState, Object, Published, STACK_LABEL, Service, Task, TaskState, Volume,
+};
 use crate::quotas::{AUTOMATIC_RANGE, OF_CLUSTER};
 
 /// A property by which objects are found.
@@ -53,6 +55,8 @@ pub enum Key<'a> {
     Ingress,
     /// Volumes that move, arrive, return, or have a user that may not start yet.
     Unsettled,
+    /// Volumes that may have a problem: with a failed move, a second copy, or a backup or restore that is due or has failed.
+    Notable,
     /// Histories of stacks with the rules of ports from format 9.
     LeftPorts,
 }
@@ -291,7 +295,18 @@ fn of_volume(volume: &Volume, add: Add<'_>) {
         || volume.arrival.is_some()
         || volume.returned.is_some()
         || volume.users.values().any(|user| !user.may_start);
-    flags([(is_unsettled, Key::Unsettled)], add);
+    let backup = &volume.backup;
+    let is_notable = volume.failure.is_some()
+        || volume.contender.is_some()
+        || volume.is_restored
+        || backup.awaits_restore
+        || backup.load != LoadState::Done
+        || backup.due.is_some()
+        || !backup.error.is_empty();
+    flags(
+        [(is_unsettled, Key::Unsettled), (is_notable, Key::Notable)],
+        add,
+    );
 }
 
 /// The parts that an object has in sums, apart from [`Sum::Unserved`].

@@ -1,6 +1,6 @@
 //! The list of problems, from this manager's state and its own observations.
 
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use api::ClusterProblem;
@@ -45,7 +45,7 @@ pub(crate) async fn find(
     agent: &ThisNode,
     manager: &Manager,
     isolation: Option<Isolation>,
-) -> Result<Vec<Problem>, Refusal> {
+) -> Result<Arc<[Problem]>, Refusal> {
     let observed = Observations {
         isolation,
         addresses: super::address::faults(agent),

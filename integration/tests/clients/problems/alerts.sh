@@ -12,7 +12,7 @@ eventually prints 'No problems.' netctl problems
 
 # hears NAME PATTERN
 hears() {
-    eventually grep --quiet -- "$2" "$1.requests"
+    (eventually grep --quiet -- "$2" "$1.requests") || fail "$1 has heard only: $(<"$1.requests")"
 }
 
 for name in program chat pulse; do

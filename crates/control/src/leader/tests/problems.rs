@@ -4,6 +4,7 @@ use model::spec::{Availability, Mode, RestartCondition, Role};
 
 use super::*;
 use crate::problems::{Isolation, Observations, Problem, Tracker};
+use crate::state::probe;
 use crate::testing::{disk, with_volumes};
 use crate::{GoodBackup, Manager, Reachability, Service, Volume};
 
@@ -19,7 +20,10 @@ struct Watched {
 
 impl Lab {
     pub(super) fn problems(&self) -> Vec<Problem> {
-        Tracker::default().list(&self.state, &Observations::default(), self.time)
+        let list = || Tracker::default().list(&self.state, &Observations::default(), self.time);
+        let all = list();
+        assert_eq!(all, probe::with_whole_tables(list));
+        all.to_vec()
     }
 }
 
@@ -53,7 +57,7 @@ impl Watched {
             let list = self
                 .tracker
                 .list(&self.lab.state, &Observations::default(), self.lab.time);
-            assert_eq!(list, self.lab.problems());
+            assert_eq!(*list, self.lab.problems());
             lists.push(lines(&list));
         }
         lists.dedup();
@@ -436,4 +440,41 @@ fn without_a_quorum_the_silent_managers_are_named_and_commands_only_read() {
     assert!(list[0].cause.contains("n1, n2 do not answer"));
     assert_eq!((list[0].since, list[1].since), (Time(7), Time(5)));
     assert_eq!(cluster.pass(SECOND), [[""; 0]]);
+}
+
+#[test]
+fn a_change_costs_the_same_beside_any_number_of_problems() {
+    let visits = |waiting: u32| {
+        let mut cluster = Watched::new();
+        for number in 0..waiting {
+            let mut spec = with_volumes(&format!("s{number}"), 1, &[&format!("v{number}")]);
+            spec.task.placement.constraints = vec!["node.labels.disk==ssd".parse().unwrap()];
+            cluster.create(spec);
+        }
+        cluster.pass(SECOND);
+        let Watched { lab, tracker } = &mut cluster;
+        let before = tracker.list(&lab.state, &Observations::default(), lab.time);
+        assert_eq!(before.len(), waiting as usize);
+        cluster.create(spec("web", 1));
+        cluster.change_node(N2, |node| {
+            node.spec.labels.insert("rack".to_owned(), "1".to_owned());
+        });
+        let Watched { lab, tracker } = &mut cluster;
+        probe::visits(|| {
+            let after = tracker.list(&lab.state, &Observations::default(), lab.time);
+            assert!(Arc::ptr_eq(&before, &after) && !tracker.depends_on_time());
+        })
+    };
+    assert_eq!(visits(5), visits(20));
+}
+
+#[test]
+fn of_several_lost_volumes_the_problem_names_the_first_by_name() {
+    let mut cluster = Watched::new();
+    cluster.create(with_volumes("db", 1, &["eeeee", "dddd", "a", "ccc", "bb"]));
+    cluster.pass(10 * SECOND);
+    cluster.lab.agents.remove(&N1);
+    cluster.pass(60 * SECOND);
+    let cause = &cluster.lab.problems()[1].cause;
+    assert!(cause.contains("volume a on n1"), "{cause}");
 }

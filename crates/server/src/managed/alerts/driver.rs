@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use control::alerts::{self, Owed};
+use control::alerts::{self, Line, Owed, Step};
 use control::problems::{Code, Problem};
 use control::{Alert, AlertPurpose, Edge, State, Time};
 use model::Id;
@@ -25,9 +25,6 @@ use crate::managed::problems;
 const TICK: Duration = Duration::from_secs(1);
 /// The same for an unchanged state in which a problem can begin or end.
 const SLOW_TICK: Duration = Duration::from_secs(10);
-/// The pause after a failure doubles up to this time. A receiver may ask for a longer one.
-const MAX_PAUSE: Duration = Duration::from_mins(1);
-const MAX_ASKED_PAUSE: Duration = Duration::from_mins(10);
 
 /// Runs until netd ends.
 pub async fn run_alerts(agent: ThisNode) {
@@ -64,37 +61,13 @@ struct Look {
     index: u64,
     /// The time of the next look at the same state.
     expiry: Option<Time>,
-    problems: Vec<Problem>,
-}
-
-/// The requests to one receiver.
-#[derive(Default)]
-struct Line {
-    is_busy: bool,
-    failures: u32,
-    /// The end of the pause after a failure, or the time of the next heartbeat.
-    not_before: Time,
-    /// A loss of the quorum that this receiver is owed, or whose end it is owed. No log could store that.
-    outage: Option<Outage>,
-}
-
-struct Outage {
-    problem: Problem,
-    is_announced: bool,
-    ended: Option<Time>,
-}
-
-/// The subject of a request.
-enum Content {
-    /// Problems with records; none for a heartbeat.
-    Recorded(Owed),
-    QuorumLost,
-    QuorumBack,
+    problems: Arc<[Problem]>,
+    /// Whether these problems had exactly their records.
+    is_settled: bool,
 }
 
 struct Attempt {
     alert: Arc<Alert>,
-    content: Content,
     result: Result<(), Failure>,
 }
 
@@ -150,17 +123,20 @@ impl Driver {
         if self.last_look.as_ref().is_some_and(is_current) {
             return;
         }
-        self.last_look = None;
+        let settled = self.last_look.take().filter(|look| look.is_settled);
         let Ok(problems) = problems::find(&self.agent, &self.manager, None).await else {
             return;
         };
-        let recording = self.manager.command(|draft| {
-            alerts::record(draft, &problems, not_before);
-            Ok(())
-        });
-        if let Err(error) = recording.await {
-            return debug!(%error, "the problems are not recorded yet");
-        }
+        let is_settled = if settled.is_some_and(|look| Arc::ptr_eq(&look.problems, &problems)) {
+            true
+        } else {
+            let recording =
+                (self.manager).command(|draft| Ok(alerts::record(draft, &problems, not_before)));
+            match recording.await {
+                Ok(is_settled) => is_settled,
+                Err(error) => return debug!(%error, "the problems are not recorded yet"),
+            }
+        };
         let tracker = self
             .agent
             .problems
@@ -173,6 +149,7 @@ impl Driver {
             index,
             expiry: can_change.then(|| now.after(SLOW_TICK)),
             problems,
+            is_settled,
         });
     }
 
@@ -185,96 +162,57 @@ impl Driver {
     ) -> Option<Time> {
         let now = self.manager.now();
         let line = self.lines.entry(alert.id).or_default();
-        let outage_due = lost
-            .zip(alert.messages())
-            .map(|(since, messages)| since.after(messages.after));
-        if let Some(outage) = &mut line.outage {
-            outage.ended = lost.is_none().then(|| outage.ended.unwrap_or(now));
-        }
-        let needs_outage = line
-            .outage
-            .as_ref()
-            .is_none_or(|outage| !outage.is_announced)
-            && outage_due.is_some_and(|due| due <= now);
+        let outage_due = line.outage_due(alert, lost);
         let mut message = Message::empty(&self.agent, state, alert, now);
-        if needs_outage {
+        if outage_due.is_some_and(|due| due <= now) {
             let isolation = problems::isolation(&self.agent, &self.manager).await;
             let all = problems::find(&self.agent, &self.manager, Some(isolation))
                 .await
                 .ok()?;
             let is_quorum = |problem: &Problem| problem.code == Code::NoQuorum;
             message.open = OpenProblem::select(&all, is_quorum);
-            line.outage = all.into_iter().find(is_quorum).map(|problem| Outage {
-                problem,
-                is_announced: false,
-                ended: None,
-            });
+            line.note_outage(all.iter().find(|problem| is_quorum(problem))?.clone());
         }
-        if line.is_busy || now < line.not_before {
-            return None;
-        }
-        let ended_outage = line
-            .outage
-            .as_ref()
-            .and_then(|outage| Some((&outage.problem, outage.ended?)));
-        let content = if needs_outage {
-            Content::QuorumLost
-        } else if let Some((problem, ended)) = ended_outage {
-            message.ended = vec![EndedProblem::of_problem(problem, ended)];
-            Content::QuorumBack
-        } else if let Some(look) = &self.last_look {
-            let owed = fill(
-                &mut message,
-                alert.id,
-                alerts::owed(state, alert, now),
-                &look.problems,
-            );
-            match alert.purpose {
-                AlertPurpose::Heartbeat(period) => {
-                    line.not_before = now.after(period).before(TICK / 2)
-                }
-                AlertPurpose::Problems(_) if owed.is_empty() => return owed.next,
-                AlertPurpose::Problems(_) => {}
+        let (step, mut recorded) = (line.next(lost.is_none(), now)?, None);
+        match (&step, &self.last_look) {
+            // The quorum has returned and gone again, and this loss is not due yet.
+            (Step::QuorumLost, _) if message.open.is_empty() => return outage_due,
+            (Step::QuorumLost, _) => {}
+            (Step::QuorumBack(problem, ended), _) => {
+                message.ended = vec![EndedProblem::of_problem(problem, *ended)];
             }
-            Content::Recorded(owed)
-        } else {
-            return outage_due.filter(|due| *due > now);
+            (Step::Recorded, None) => return outage_due,
+            (Step::Recorded, Some(look)) => {
+                let owed = alerts::owed(state, alert, now);
+                let owed = fill(&mut message, alert.id, owed, &look.problems);
+                if owed.is_empty() && alert.messages().is_some() {
+                    return owed.next;
+                }
+                recorded = Some(owed);
+            }
+        }
+        let not_before = match alert.purpose {
+            AlertPurpose::Heartbeat(period) => now.after(period).before(TICK / 2),
+            AlertPurpose::Problems(_) => now,
         };
-        line.is_busy = true;
+        line.start(step, not_before);
         let (agent, manager) = (self.agent.clone(), self.manager.clone());
         self.attempts
-            .spawn(attempt(agent, manager, alert.clone(), message, content));
+            .spawn(attempt(agent, manager, alert.clone(), message, recorded));
         None
     }
 
-    fn finish(
-        &mut self,
-        Attempt {
-            alert,
-            content,
-            result,
-        }: Attempt,
-    ) {
-        let (line, now) = (self.lines.entry(alert.id).or_default(), self.manager.now());
-        line.is_busy = false;
-        if let Err(Failure { text, retry_after }) = result {
-            if line.failures == 0 {
-                warn!(
-                    alert = alert.name,
-                    error = text,
-                    "an alert is not delivered, and is tried again"
-                );
-            }
-            let pause = (TICK * 2_u32.pow(line.failures.min(8))).min(MAX_PAUSE);
-            line.not_before = now.after(pause.max(retry_after.min(MAX_ASKED_PAUSE)));
-            line.failures = line.failures.saturating_add(1);
-            return;
-        }
-        line.failures = 0;
-        match (content, &mut line.outage) {
-            (Content::QuorumLost, Some(outage)) => outage.is_announced = true,
-            (Content::QuorumBack, outage) => *outage = None,
-            (Content::QuorumLost | Content::Recorded(_), _) => {}
+    fn finish(&mut self, Attempt { alert, result }: Attempt) {
+        let line = self.lines.entry(alert.id).or_default();
+        let Err(Failure { text, retry_after }) = result else {
+            return line.succeed();
+        };
+        if line.fail(retry_after, self.manager.now()) == 1 {
+            warn!(
+                alert = alert.name,
+                error = text,
+                "an alert is not delivered, and is tried again"
+            );
         }
     }
 }
@@ -301,13 +239,13 @@ async fn attempt(
     manager: Manager,
     alert: Arc<Alert>,
     mut message: Message,
-    content: Content,
+    recorded: Option<Owed>,
 ) -> Attempt {
     if alert.messages().is_some_and(|messages| messages.has_output) {
         output::add(&agent, &mut message.open).await;
     }
     let mut result = receiver::deliver(&manager.state(), &alert, &message).await;
-    if let Content::Recorded(owed) = &content {
+    if let Some(owed) = &recorded {
         let delivery = result.as_ref().copied().map_err(|failure| &*failure.text);
         let noting = manager.command(|draft| {
             alerts::note_delivery(draft, alert.id, owed, delivery);
@@ -319,9 +257,5 @@ async fn attempt(
             .map_err(|error| Failure::from(error.to_string()));
         result = result.and(noted);
     }
-    Attempt {
-        alert,
-        content,
-        result,
-    }
+    Attempt { alert, result }
 }
