@@ -18,6 +18,7 @@ pub mod persistent;
 pub mod policy;
 mod port;
 mod quantity;
+pub mod route;
 mod sources;
 pub mod spec;
 pub mod steering;

@@ -36,6 +36,9 @@ pub struct ServiceSteering {
     /// The ports that bypass the host's firewall by a topology file, or as those of a container. They have a record of their own.
     #[serde(skip)]
     pub bypassed: BTreeSet<(Port, Protocol)>,
+    /// The share of new connections that its canary gets, in per cent. It has a record of its own.
+    #[serde(skip)]
+    pub canary_share: u8,
 }
 
 /// The share of netd in published ports that another program of the nodes may bind and serve, too. Each side keeps its open TCP connections.
@@ -181,6 +184,13 @@ impl Steering {
     #[must_use]
     pub fn handover(&self, service: &ServiceName) -> Option<Handover> {
         self.services.get(service)?.handover
+    }
+
+    /// The share of a service's canary, in per cent.
+    #[must_use]
+    pub fn canary_share(&self, service: &ServiceName) -> u8 {
+        let settings = self.services.get(service);
+        settings.map_or(0, |settings| settings.canary_share)
     }
 
     /// The limit of a service's published port.

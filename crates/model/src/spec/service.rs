@@ -3,6 +3,7 @@
 mod check;
 mod compose;
 mod discovery;
+mod routes;
 mod steering;
 
 use serde::{Deserialize, Serialize};

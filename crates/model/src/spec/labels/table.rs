@@ -40,7 +40,7 @@ const ACCESS: &[Label] = &[
         name: ServiceSpec::PORTS_FROM,
         place: Place::Either,
         values: "addresses and subnets, such as `192.0.2.0/24, 2001:db8::/32`; `any`",
-        effect: "Only these clients may connect to the service's published ports. `any` removes the label.",
+        effect: "Only these clients may connect to the service's published ports, and use its routes. `any` removes the label.",
         page: "network/ports.md",
     },
     Label {
@@ -112,6 +112,13 @@ const BALANCING: &[Label] = &[
 ];
 
 const DISCOVERY: &[Label] = &[
+    Label {
+        name: ServiceSpec::HTTP,
+        place: Place::Service,
+        values: "routes, such as `example.com=8080, example.com/api=9000/h2c, http://wiki.lan=80`",
+        effect: "The cluster's proxy forwards the requests for each host and path to this port of the tasks.",
+        page: "reference/proxy.md",
+    },
     Label {
         name: ServiceSpec::MAIN_PORT,
         place: Place::Either,

@@ -96,6 +96,14 @@ pub enum BadService {
     /// Its network policy is invalid.
     #[error(transparent)]
     Policy(#[from] BadPolicy),
+    /// Its HTTP routes are invalid.
+    #[error("label netd.http: {0}")]
+    Route(#[from] crate::route::BadRoute),
+    /// The proxy reaches a task by an address of its own.
+    #[error(
+        "label netd.http: a service on the network of the host or of another service can have no routes; for a shared network, give the label to the provider"
+    )]
+    RouteWithoutNetwork,
     /// A label that netd reads has an invalid value.
     #[error("label {label}: `{value}` is not {expected}")]
     Label {
@@ -120,6 +128,7 @@ impl ServiceSpec {
         check_mode(self.mode)?;
         self.check_discovery()?;
         self.check_steering()?;
+        self.check_routes()?;
         let is_flag = |text: &str| text.parse::<bool>().is_ok();
         self.check_label(Self::BEFORE_HEALTHY, is_flag, "`true` or `false`")?;
         policy::check_service(self)?;
