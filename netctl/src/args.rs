@@ -2,6 +2,7 @@
 
 pub(crate) mod alert;
 pub(crate) mod backup;
+pub(crate) mod canary;
 pub(crate) mod cluster;
 pub(crate) mod container;
 pub(crate) mod edge;
@@ -12,6 +13,8 @@ pub(crate) mod managed;
 pub(crate) mod migrate;
 pub(crate) mod monitoring;
 pub(crate) mod policy;
+pub(crate) mod proxy;
+pub(crate) mod route;
 pub(crate) mod service;
 pub(crate) mod stack;
 pub(crate) mod token;
@@ -132,6 +135,9 @@ pub(crate) enum Noun {
     /// Manage services
     #[command(subcommand)]
     Service(ServiceVerb),
+    /// Try a release on a share of a service's traffic
+    #[command(subcommand)]
+    Canary(canary::CanaryVerb),
     /// List and inspect tasks, and show their logs
     #[command(subcommand)]
     Task(TaskVerb),
@@ -188,10 +194,16 @@ pub(crate) enum Noun {
     /// Show the network policy: who may reach whom, denials, suggested rules
     #[command(subcommand)]
     Policy(PolicyVerb),
+    /// Show the HTTP routes of services
+    #[command(subcommand)]
+    Route(route::RouteVerb),
     /// Show the TCP connections between services, from all nodes: counts, bytes, round-trip times
     Traffic {
         /// Only the connections from and to the services of this stack
         stack: Option<String>,
+        /// Show the HTTP requests of the last minute instead, for each route and task: counts, errors, latency
+        #[arg(long)]
+        http: bool,
         /// Keep printing the rows that change
         #[arg(short, long)]
         watch: bool,
@@ -199,6 +211,12 @@ pub(crate) enum Noun {
         #[arg(short, long, value_name = "FORMAT")]
         format: Option<String>,
     },
+    /// Manage the built-in proxy, which serves the HTTP routes of services
+    #[command(subcommand)]
+    Proxy(proxy::ProxyVerb),
+    /// Manage the certificates of the proxy
+    #[command(subcommand)]
+    Certificate(proxy::CertificateVerb),
     /// Manage floating addresses: addresses of the cluster that outlive a node
     #[command(subcommand)]
     Address(AddressVerb),

@@ -4,10 +4,12 @@
 //! `netctl service` goes by the [`counters`] and the update status that managers report, as Swarm's
 //! client does. `netctl stack` goes by the tasks in their [`slots`], as Compose's dependencies need.
 
+mod canary;
 mod counters;
 mod slots;
 mod state;
 
+pub(crate) use canary::judge_canary;
 pub(crate) use slots::is_stuck;
 pub(crate) use state::{describe, has_ended, is_current, is_job};
 

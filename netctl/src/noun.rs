@@ -2,6 +2,7 @@
 
 pub(crate) mod alert;
 pub(crate) mod backup;
+pub(crate) mod canary;
 pub(crate) mod cluster;
 pub(crate) mod container;
 pub(crate) mod convergence;
@@ -23,6 +24,9 @@ pub(crate) mod node;
 pub(crate) mod policy;
 pub(crate) mod port;
 pub(crate) mod problem;
+pub(crate) mod proxy;
+pub(crate) mod requests;
+pub(crate) mod route;
 pub(crate) mod service;
 pub(crate) mod stack;
 pub(crate) mod status;

@@ -15,6 +15,7 @@ use crate::remote;
 
 mod alert;
 mod backup;
+mod canary;
 mod changes;
 mod cluster;
 mod conflict;
@@ -41,7 +42,10 @@ mod node;
 mod policy;
 mod print;
 mod progress;
+mod proxy;
 mod render;
+mod requests;
+mod route;
 mod service;
 mod stack;
 mod stream;
@@ -73,6 +77,7 @@ pub(crate) async fn run(args: Args, out: &mut impl Write) -> Result<(), Failure>
         Noun::Node(verb) => node::execute(client, is_known, verb, out).await,
         Noun::Stack(verb) => stack::execute(client, verb, out).await,
         Noun::Service(verb) => service::execute(client, verb, out).await,
+        Noun::Canary(verb) => canary::execute(client, verb, out).await,
         Noun::Task(verb) => task::execute(client, verb, out).await,
         Noun::Run(run) => container::start_new(client, *run, out).await,
         Noun::Exec(exec) => container::exec(client, exec).await,
@@ -96,11 +101,21 @@ pub(crate) async fn run(args: Args, out: &mut impl Write) -> Result<(), Failure>
         Noun::Migrate(args) => Box::pin(takeover::execute(client, args, out)).await,
         Noun::Network(verb) => network::execute(client, verb, out).await,
         Noun::Policy(verb) => policy::execute(client, verb, out).await,
+        Noun::Route(verb) => route::execute(client, verb, out).await,
         Noun::Traffic {
             stack,
+            http: true,
+            watch,
+            format,
+        } => until_interrupted(requests::show(client, stack, watch, format.as_deref(), out)).await,
+        Noun::Traffic {
+            stack,
+            http: false,
             watch,
             format,
         } => until_interrupted(traffic::show(client, stack, watch, format.as_deref(), out)).await,
+        Noun::Proxy(verb) => proxy::execute(client, verb, out).await,
+        Noun::Certificate(verb) => proxy::certificates(client, verb, out).await,
         Noun::Address(verb) => edge::addresses(client, verb, out).await,
         Noun::Block(verb) => edge::blocks(client, verb, out).await,
         Noun::Secret(verb) => data::execute(client, DataKind::Secret, verb, out).await,

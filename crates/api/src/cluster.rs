@@ -40,6 +40,7 @@ macro_rules! words {
     };
 }
 
+mod canary;
 mod cgroup;
 mod container;
 mod data;
@@ -54,6 +55,7 @@ mod service;
 mod spec;
 mod task;
 
+pub use canary::{Canaries, Canary, CanaryOptions, CanaryStart, CanaryState, CanaryTraffic};
 pub use cgroup::{BlockLimit, BlockLimitKind, Cgroup};
 pub use container::{Container, Device, ExtraHost, RegistryLogin, Ulimit};
 pub use data::{Contents, Data, DataSpec, NetworkReference, References};

@@ -49,8 +49,11 @@ mod port;
 mod probe;
 mod problems;
 mod protocol;
+mod proxy;
 mod publish;
+mod requests;
 mod resource;
+mod route;
 mod stack;
 mod status;
 mod streams;
@@ -106,7 +109,10 @@ pub use port::{Port, PortFirewallChange, PortMode, PortRuleChange};
 pub use probe::{Probe, ProbeAnswer, ProbeSent, ProbeWait, Sighting, SightingKind, Watched};
 pub use problems::*;
 pub use protocol::Protocol;
+pub use proxy::*;
+pub use requests::{HttpCounters, HttpCounts, HttpRow, HttpTraffic};
 pub use resource::{DataKind, Resource};
+pub use route::{HttpRoute, HttpRoutes, ROUTES_LABEL, RouteEntry};
 pub use stack::*;
 pub use status::{
     Audit, Counts, HostFirewall, NodeState, Problem, Program, RefusedPort, Repair, Status,

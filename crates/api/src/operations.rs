@@ -41,6 +41,7 @@ pub use crate::cluster::{
     NodeSpec, Reference, References, Resources, Restoring, Role, Scale, Service, ServiceSpec,
     Succession, Task, UnlockKey,
 };
+pub use crate::cluster::{Canaries, CanaryOptions, CanaryStart};
 pub use crate::{
     Accepted, AddressSpec, AddressUpdate, Block, BlockSpec, BuildEvent, BuildSpec, Denial, Denials,
     FloatingAddress, Host, NodeAudit, OperatorAction, PolicyRule, PolicySuggestion, TrafficMap,
@@ -67,6 +68,8 @@ pub use crate::{
     Catalog, CatalogChange, CatalogQuery, HoldRequest, PortFirewallChange, PortRuleChange, Stack,
     StackHistory, StackHold, StackReport, StackStep, Token, TokenSecret, TokenSpec, VolumeNames,
 };
+pub use crate::{Certificate, CertificateSpec, Proxy, ProxySpec};
+pub use crate::{HttpCounters, HttpRoutes, HttpTraffic};
 
 /// The result of an operation.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, crate::ClientError>> + Send + 'a>>;
@@ -119,6 +122,8 @@ macro_rules! operations {
         fn node_audits() -> json Vec<NodeAudit> = GET "/audits" Usual;
         /// The connections of this node's tasks.
         fn node_traffic() -> json Vec<TrafficRow> = GET "/traffic/node" Usual;
+        /// The counters of this node's proxy: all, or those of the services with these names. Empty without a proxy.
+        fn http_counters(list service: &'a [String]) -> json Vec<HttpCounters> = GET "/http/counters" Usual;
         /// Resolves a name as a task would.
         fn dns(query question: &'a DnsQuestion) -> json DnsAnswer = GET "/dns" Usual;
         /// Counters of the DNS queries of this node's tasks.
@@ -188,6 +193,22 @@ macro_rules! operations {
         fn test_alert(path name: &'a str) -> json Alert = POST "/alerts/{name}/test" Slow;
         /// Removes a receiver.
         fn remove_alert(path name: &'a str) -> json Alert = POST "/alerts/{name}/remove" Usual;
+        /// The settings of the proxy.
+        fn proxy() -> json Proxy = GET "/proxy" Usual;
+        /// Creates the proxy. The answer has the ID of its service.
+        fn create_proxy(json spec: &'a ProxySpec) -> json Accepted = POST "/proxy" Usual;
+        /// Changes the stated settings of the proxy.
+        fn update_proxy(json spec: &'a ProxySpec) -> json Accepted = POST "/proxy/update" Usual;
+        /// Removes the proxy and its account with the CA.
+        fn remove_proxy() -> json Accepted = POST "/proxy/remove" Usual;
+        /// The certificates of the proxy, without their keys.
+        fn certificates() -> json Vec<Certificate> = GET "/certificates" Usual;
+        /// Adds a certificate, or replaces the added one with its name.
+        fn add_certificate(json spec: &'a CertificateSpec) -> json Accepted = POST "/certificates" Usual;
+        /// Has the leader order the certificate of a host now.
+        fn renew_certificate(path name: &'a str) -> json Accepted = POST "/certificates/{name}/renew" Usual;
+        /// Removes an added certificate, or an unused one from the CA.
+        fn remove_certificate(path name: &'a str) -> json Accepted = POST "/certificates/{name}/remove" Usual;
         /// The tasks and volumes of a node.
         fn node_work(path name: &'a str) -> json NodeWork = GET "/nodes/{name}/work" Usual;
         /// The resources that the tasks of a service use, from their nodes.
@@ -238,6 +259,20 @@ macro_rules! operations {
         fn rebalance(json request: &'a RebalanceRequest) -> json RebalanceReport = POST "/rebalance" Slow;
         /// Gives a service its previous spec; with a version, only if the present spec is still that of this version.
         fn roll_back(path name: &'a str, option version: Option<u64>) -> json Accepted = POST "/services/{name}/rollback" Usual;
+        /// The HTTP routes of all services, or of the one with this name.
+        fn http_routes(option service: Option<String>) -> json HttpRoutes = GET "/http/routes" Usual;
+        /// The requests of the last minute, from all proxies: of all routes, or of those of one stack or service.
+        fn http_traffic(option stack: Option<String>, option service: Option<String>) -> json HttpTraffic = GET "/http/traffic" Usual;
+        /// All canaries, also aborted ones.
+        fn canaries() -> json Canaries = GET "/canaries" Usual;
+        /// Starts a canary of a service. Versions and images are as for an update.
+        fn start_canary(path name: &'a str, json start: &'a CanaryStart) -> json Accepted = POST "/services/{name}/canary" Slow;
+        /// Changes the settings of a service's canary.
+        fn update_canary(path name: &'a str, json options: &'a CanaryOptions) -> json Accepted = POST "/services/{name}/canary/update" Usual;
+        /// Updates a service to the task specification of its canary.
+        fn promote_canary(path name: &'a str) -> json Accepted = POST "/services/{name}/canary/promote" Slow;
+        /// Removes the canary of a service, and changes nothing else.
+        fn abort_canary(path name: &'a str) -> json Accepted = POST "/services/{name}/canary/abort" Usual;
         /// Returns the warnings or the refusal that an action would get, and changes nothing. The ID of the answer is empty.
         fn plan_action(json action: &'a OperatorAction) -> json Accepted = POST "/action-plan" Usual;
         /// Logs of a service.

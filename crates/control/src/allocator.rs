@@ -180,6 +180,9 @@ impl Allocator {
             | Kind::LeftTies
             | Kind::Takeover
             | Kind::Alert
+            | Kind::Proxy
+            | Kind::AcmeAccount
+            | Kind::Certificate
             | Kind::ProblemRecord
             | Kind::NodeData
             | Kind::Edge

@@ -11,13 +11,13 @@ use model::spec::Availability;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::object::{
-    Config, Edge, Kind, Network, Node, NodeData, Object, Secret, Service, Stored, Task, TaskState,
-    Volume,
+    Certificate, Config, Edge, Kind, Network, Node, NodeData, Object, Proxy, Secret, Service, Slot,
+    Stored, Task, TaskState, Volume,
 };
 use crate::state::{Event, Key, State};
 
 /// The node itself, the edge, and the tasks that it has to run or to end, with their services, networks, secrets, configs
-/// and volumes. Ended tasks are not included.
+/// and volumes. Ended tasks are not included. Only a node with a task of the proxy gets the certificates and their keys.
 ///
 /// A node announces the services in its assignment by gossip. So that a name exists as long as its service does, managers also get
 /// the services without a serving task. A node keeps the services of its ended tasks, which covers the moment until managers do.
@@ -64,6 +64,15 @@ impl Assignment {
             } else if state.has_format_10() && task.status.state.has_ended() {
                 needed.insert((Service::KIND, task.service));
             }
+        }
+        if proxy_service(state).is_some_and(|service| {
+            let mut tasks = state.tasks_in(service.id, Slot::Node(node));
+            tasks.any(|task| is_assigned(task) && service.spec.runs_proxy(&task.spec))
+        }) {
+            state.all::<Proxy>().for_each(|proxy| all.add(proxy));
+            state
+                .all::<Certificate>()
+                .for_each(|certificate| all.add(certificate));
         }
         let had = |it: &Volume| it.superseded.iter().any(|it| it.node == node);
         let volumes = state
@@ -119,7 +128,9 @@ impl Assignment {
             match object {
                 Object::Node(it) => nodes.extend([it.id]),
                 Object::Task(it) => nodes.extend(it.node),
-                Object::Service(it) => nodes.extend(state.tasks_of(it.id).filter_map(|it| it.node)),
+                Object::Service(it) => {
+                    nodes.extend(state.all_tasks_of(it.id).filter_map(|it| it.node))
+                }
                 Object::Volume(it) => {
                     nodes.extend(
                         it.owner
@@ -130,6 +141,12 @@ impl Assignment {
                     nodes.extend(it.superseded.iter().map(|it| it.node));
                 }
                 Object::NodeData(data) => nodes.extend(state.node_named(&data.node)),
+                Object::Proxy(_) | Object::Certificate(_) => {
+                    let tasks = proxy_service(state)
+                        .into_iter()
+                        .flat_map(|proxy| state.tasks_of(proxy.id));
+                    nodes.extend(tasks.filter_map(|task| task.node));
+                }
                 // No task has a new one yet.
                 Object::Secret(_) | Object::Config(_) if event.before.is_none() => {}
                 Object::Cluster(_)
@@ -143,6 +160,7 @@ impl Assignment {
                 | Object::PortRule(_)
                 | Object::LeftTies(_)
                 | Object::Alert(_)
+                | Object::AcmeAccount(_)
                 | Object::ProblemRecord(_)
                 | Object::Takeover(_)
                 | Object::NodeContainers(_)
@@ -266,6 +284,10 @@ impl Assignment {
 
 fn is_assigned(task: &Task) -> bool {
     task.status.state >= TaskState::Assigned && !task.status.state.has_ended()
+}
+
+fn proxy_service(state: &State) -> Option<&Arc<Service>> {
+    state.named(model::route::PROXY_SERVICE)
 }
 
 fn is_manager(node: &Arc<Node>) -> bool {

@@ -7,6 +7,8 @@
 mod access;
 mod admission;
 mod alert;
+mod canary;
+mod certificate;
 mod cluster;
 mod data;
 mod disruptions;
@@ -21,6 +23,7 @@ mod node;
 mod policy;
 mod policy_paths;
 mod port_rule;
+mod proxy;
 mod service;
 mod stack;
 mod standalone;
@@ -36,6 +39,8 @@ pub use admission::{
     Admitted, Observed, Origin, Request, Verb, admit, create_service, update_service,
 };
 pub use alert::{create_alert, suspend_alerts};
+pub use canary::{abort_canary, judge_canary, promote_canary, start_canary, update_canary};
+pub use certificate::{add_certificate, remove_certificate, renew_certificate};
 pub(crate) use cluster::existing;
 pub use cluster::{create_cluster, replace_ca, rotate_secret, rotate_unlock_key, update_cluster};
 pub use data::{
@@ -48,8 +53,8 @@ pub use edge::holders::{
 pub use edge::ports::{Exposure, set_forwards};
 pub use edge::{block, create_address, end_move, move_address, remove_address, unblock};
 pub use error::{
-    AlertRefusal, BadAddress, BadEdge, CommandError, CommandErrorKind, StackRefusal, UpkeepRefusal,
-    VolumeRefusal,
+    AlertRefusal, BadAddress, BadEdge, CanaryRefusal, CommandError, CommandErrorKind, ProxyRefusal,
+    StackRefusal, UpkeepRefusal, VolumeRefusal,
 };
 pub use finding::{Code, Finding, Severity};
 pub use firewall::set_firewall;
@@ -66,6 +71,7 @@ pub use node::{
 pub use policy::{change_network_clients, network_warnings, orphaned_rules};
 pub use policy_paths::path_warnings;
 pub use port_rule::change_port_rule;
+pub use proxy::{ProxyChange, create_proxy, proxy_spec, remove_proxy, update_proxy};
 pub use service::{remove_service, run_job};
 pub(crate) use stack::finish_rollback;
 pub use stack::{

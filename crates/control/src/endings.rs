@@ -37,7 +37,9 @@ pub(crate) fn decide(draft: &mut Draft) {
         draft
             .changed(Kind::Task)
             .into_iter()
-            .filter_map(|it| draft.get::<Task>(it).cloned()),
+            .filter_map(|it| draft.get::<Task>(it).cloned())
+            // The end of a canary's task is no failure of its service.
+            .filter(|task| !task.slot.is_canary()),
     );
     for task in &tasks {
         if ends_now(draft, task) && draft.get::<Service>(task.service).is_some() {

@@ -50,7 +50,7 @@ fn misplaced(draft: &Draft, node: &Node, before: &Node) -> Vec<Id> {
     tasks.retain(|task| {
         // A service whose constraints alone have changed keeps its tasks.
         let service = draft.get::<Service>(task.service);
-        let spec = service.map_or(&*task.spec, |service| &service.spec.task);
+        let spec = service.map_or(&*task.spec, |service| service.task_spec(task.slot));
         // An unfinished update replaces the tasks that its constraints exclude, at its own pace, unless the node has changed.
         let is_updating = service.and_then(|it| it.update.as_ref()).is_some_and(|it| {
             !matches!(

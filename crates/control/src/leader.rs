@@ -195,6 +195,7 @@ impl Leader {
         self.restarts.decide(&mut draft);
         crate::run_timeout::decide(&mut draft, &mut self.run_deadlines);
         self.updater.decide(&mut draft);
+        crate::canary::decide(&mut draft);
         self.allocator.decide(&mut draft);
         self.scheduler.decide(&mut draft);
         for task in self.scheduler.take_crowded() {

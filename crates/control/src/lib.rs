@@ -18,6 +18,8 @@ mod assignment;
 pub mod backups;
 pub mod ca;
 mod ca_rotation;
+mod canary;
+pub mod certificates;
 mod change;
 pub mod command;
 mod command_line;
@@ -49,6 +51,7 @@ mod restart;
 mod restrictions;
 mod rewind;
 mod roles;
+mod routes;
 mod run_timeout;
 mod runs;
 mod saved_specs;
@@ -81,17 +84,18 @@ pub use model::spec::unnamed_volume;
 pub use new_tasks::takes_task;
 pub use nodes::{Faults, GossipState, HeartbeatPeriod, Silence};
 pub use object::{
-    Alert, AlertFormat, AlertMessages, AlertPurpose, Announcement, ApiToken, Arrival, Attachment,
-    BackupRecord, BackupSettings, Backups, BadGenericResource, Cluster, Config, Delivery,
-    Description, Disk, DiskState, Edge, EndedRun, EndingSeries, Endpoint, FloatingAddress,
-    GenericResources, GoodBackup, Kind, LeftTies, LoadState, Manager, Meta, Move, MoveFailure,
-    MoveProgress, MoveState, Network, Node, NodeContainers, NodeCopy, NodeData, NodeState,
-    NodeStatus, NodeVolumes, Object, Origin, Outcome, PortRule, ProblemRecord, Published,
-    Reachability, Rebalance, Release, RemovedService, Revision, Runs, STACK_LABEL, SavedRevision,
-    Secret, Service, Slot, StackHistory, StackHold, StandaloneContainer, StandalonePort, Stored,
-    Table, Takeover, Task, TaskEndings, TaskMove, TaskState, TaskStatus, Tie, TokenRole, TunnelEnd,
-    Uncovered, UnnamedVolumes, Update, UpdateState, Vip, Volume, VolumeEvent, VolumeFiles,
-    VolumeReport, VolumeUser, stack_of,
+    AcmeAccount, AcmeOrder, AcmeSettings, Alert, AlertFormat, AlertMessages, AlertPurpose,
+    Announcement, ApiToken, Arrival, Attachment, BackupRecord, BackupSettings, Backups,
+    BadGenericResource, Canary, CanarySettings, CanaryState, Certificate, Cluster, Config,
+    Delivery, Description, Disk, DiskState, Edge, EndedRun, EndingSeries, Endpoint,
+    FloatingAddress, GenericResources, GoodBackup, IssuedCertificate, Kind, LeftTies, LoadState,
+    Manager, Meta, Move, MoveFailure, MoveProgress, MoveState, Network, Node, NodeContainers,
+    NodeCopy, NodeData, NodeState, NodeStatus, NodeVolumes, Object, OrderFailure, Origin, Outcome,
+    PortRule, ProblemRecord, Proxy, Published, Reachability, Rebalance, Release, RemovedService,
+    Renewal, Revision, Runs, STACK_LABEL, SavedRevision, Secret, Service, Slot, StackHistory,
+    StackHold, StandaloneContainer, StandalonePort, Stored, Table, Takeover, Task, TaskEndings,
+    TaskMove, TaskState, TaskStatus, Tie, TokenRole, TunnelEnd, Uncovered, UnnamedVolumes, Update,
+    UpdateState, Vip, Volume, VolumeEvent, VolumeFiles, VolumeReport, VolumeUser, stack_of,
 };
 pub use rebalancer::{RebalancePlan, Unmovable};
 pub use releases::verdict::has_job_failed;

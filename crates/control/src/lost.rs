@@ -28,9 +28,7 @@ pub fn has_ended(state: &State, task: Id, now: Time) -> bool {
         return true;
     };
     let is_replaced = || {
-        let mut others = state
-            .tasks_of(task.service)
-            .filter(|it| it.slot == task.slot);
+        let mut others = state.tasks_in(task.service, task.slot);
         !task.is_wanted()
             && others.any(|it| {
                 it.is_wanted() && it.status.state == TaskState::Running && !state.is_stranded(it)
@@ -40,6 +38,7 @@ pub fn has_ended(state: &State, task: Id, now: Time) -> bool {
     is_lost(node, now)
         && match task.slot {
             Slot::Number(_) | Slot::Node(_) if is_drained => true,
+            Slot::Canary(_) => !task.is_wanted(),
             Slot::Number(_) => task.desired == TaskState::Remove || is_replaced(),
             Slot::Node(_) => {
                 task.desired == TaskState::Remove || state.get::<Service>(task.service).is_none()
@@ -75,6 +74,7 @@ pub(crate) fn note_restrictions(base: &State, changes: &mut Changes) {
         };
         // Ports follow the spec in a later transaction, which counts again.
         if new != old && loses_ports(base, old, &new.spec)
+            || crate::routes::are_narrowed(&old.spec, &new.spec)
             || loses_clients(base, changes, &old.spec, &new.spec)
         {
             let noted = Service {
@@ -95,7 +95,9 @@ fn network<'a>(base: &'a State, changes: &'a Changes, id: Id) -> Option<&'a Netw
 
 /// Whether another spec takes access away.
 pub(crate) fn restricts(state: &State, old: &Service, new: &ServiceSpec) -> bool {
-    loses_ports(state, old, new) || loses_clients(state, &Changes::new(), &old.spec, new)
+    loses_ports(state, old, new)
+        || crate::routes::are_narrowed(&old.spec, new)
+        || loses_clients(state, &Changes::new(), &old.spec, new)
 }
 
 /// Whether a spec lacks an allocated port that other nodes forward, or some of its clients.

@@ -14,6 +14,7 @@ use crate::object::{Endpoint, Node, NodeState, Service, Slot, Task, TaskState, T
 pub(crate) struct NewTasks {
     service: Id,
     spec: Arc<TaskSpec>,
+    canary: Option<Arc<TaskSpec>>,
     endpoint: Arc<Endpoint>,
     generation: u64,
     iteration: u64,
@@ -24,6 +25,7 @@ impl NewTasks {
         Self {
             service: service.id,
             spec: Arc::new(service.spec.task.clone()),
+            canary: (service.canary.as_ref()).map(|canary| Arc::new(canary.task.clone())),
             endpoint: Arc::new(service.endpoint.clone()),
             generation: service.generation,
             iteration: service.iteration,
@@ -36,19 +38,20 @@ impl NewTasks {
     }
 
     pub(crate) fn with_id(&self, id: Id, slot: Slot, since: crate::Time) -> Task {
+        let canary = self.canary.as_ref().filter(|_| slot.is_canary());
         Task {
             id,
             meta: crate::Meta::default(),
             service: self.service,
             slot,
-            spec: self.spec.clone(),
+            spec: canary.unwrap_or(&self.spec).clone(),
             endpoint: self.endpoint.clone(),
             generation: self.generation,
             iteration: self.iteration,
             update: None,
             node: match slot {
                 Slot::Node(node) => Some(node),
-                Slot::Number(_) | Slot::Attachment | Slot::Container => None,
+                Slot::Number(_) | Slot::Canary(_) | Slot::Attachment | Slot::Container => None,
             },
             attachments: Vec::new(),
             network_of: None,

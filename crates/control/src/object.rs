@@ -2,12 +2,14 @@
 
 mod alert;
 mod backup;
+mod canary;
 mod disk;
 mod edge;
 mod generic;
 mod network;
 mod node;
 mod port_rule;
+mod proxy;
 mod release;
 mod report;
 mod service;
@@ -34,12 +36,17 @@ pub use alert::{
 pub use backup::{
     BackupRecord, BackupSettings, Backups, GoodBackup, LoadState, NodeData, Uncovered,
 };
+pub use canary::{Canary, CanarySettings, CanaryState};
 pub use disk::{Disk, DiskState};
 pub use edge::{Edge, FloatingAddress};
 pub use generic::{BadGenericResource, GenericResources};
 pub use network::Network;
 pub use node::{Description, Manager, Node, NodeState, NodeStatus, Origin, Reachability};
 pub use port_rule::PortRule;
+pub use proxy::{
+    AcmeAccount, AcmeOrder, AcmeSettings, Certificate, IssuedCertificate, OrderFailure, Proxy,
+    Renewal,
+};
 pub use release::{Outcome, Release, Revision, SavedRevision, UnnamedVolumes};
 pub use report::TunnelEnd;
 pub use service::{
@@ -279,6 +286,12 @@ objects! {
     Alert alerts "alert" |alert| Some(&alert.name);
     /// The beginning of a problem, and the alerts about it.
     ProblemRecord problems "problem" |_| None;
+    /// The settings of the proxy; there is at most one.
+    Proxy proxies "proxy" |_| None;
+    /// The account with the proxy's CA; there is at most one.
+    AcmeAccount accounts "ACME account" |_| None;
+    /// A certificate of the proxy. Only added ones have unique names.
+    Certificate certificates "certificate" |certificate| certificate.is_added.then_some(certificate.name.as_str());
 }
 
 impl Object {

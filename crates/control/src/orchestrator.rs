@@ -26,7 +26,7 @@ const MAX_WAITING: usize = 1000;
 pub(crate) fn decide(draft: &mut Draft) {
     for (id, nodes) in concerned(draft) {
         let Some(service) = draft.get::<Service>(id).cloned() else {
-            let tasks: Vec<_> = draft.tasks_of(id).cloned().collect();
+            let tasks: Vec<_> = draft.all_tasks_of(id).cloned().collect();
             tasks.iter().for_each(|task| dismiss(draft, task));
             continue;
         };
@@ -66,7 +66,7 @@ fn concerned(draft: &Draft) -> BTreeMap<Id, BTreeSet<Id>> {
             Slot::Node(node) => {
                 services.entry(task.service).or_default().insert(node);
             }
-            Slot::Attachment | Slot::Container => {}
+            Slot::Attachment | Slot::Container | Slot::Canary(_) => {}
             Slot::Number(_) if is_settled(draft, task) => {}
             Slot::Number(_) => {
                 services.entry(task.service).or_default();

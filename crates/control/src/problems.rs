@@ -4,6 +4,7 @@
 //! problem however long it takes: a missing task counts only if a record says why it is missing. A [`Tracker`] works on the
 //! differences between states.
 
+mod certificates;
 mod code;
 mod data;
 mod nodes;
@@ -36,7 +37,7 @@ pub struct Problem {
     /// The code's topic and the object, as in `service/web`. It stays the same while the problem lasts, even if the code changes.
     pub key: String,
     pub code: Code,
-    /// The name of the node, service, volume, address or alert.
+    /// The name of the node, service, volume, address, certificate or alert.
     pub object: String,
     pub title: String,
     pub cause: String,

@@ -11,10 +11,10 @@ use crate::state::State;
 use crate::volumes::claim::scopes;
 use crate::volumes::ties::has_one_writer;
 
-/// Whether a task has to be replaced to match the spec.
+/// Whether a task has to be replaced to match the spec. That of a canary never changes.
 #[must_use]
 pub fn is_outdated(state: &State, service: &Service, task: &Task) -> bool {
-    if task.generation == service.generation {
+    if task.generation == service.generation || task.slot.is_canary() {
         return false;
     }
     // Without a network, only the VIPs of former ones come and go.

@@ -68,6 +68,10 @@ impl Reports {
                     task.status = merged(&task.status, reported, now);
                 });
             }
+            // A canary leaves no trace in the records of its service's data.
+            if task.slot.is_canary() {
+                return is_newer;
+            }
             if reported.state == TaskState::Running || !reported.directories.is_empty() {
                 ties::note(draft, &task, &reported.directories);
                 format9::note_directories(draft, &task);

@@ -18,6 +18,7 @@ use crate::new_tasks::{NewTasks, takes_task};
 use crate::object::{Kind, Node, NodeState, Service, Slot, Task, TaskState};
 use crate::replacement::{is_preceded, stops_first};
 use crate::shared_network::has_lost_provider;
+use crate::state::State;
 use crate::time::Time;
 
 /// How long a new task waits for the end of the old one, which may be longer for its grace period: see [`ending_since`].
@@ -25,11 +26,13 @@ pub(crate) const END_TIMEOUT: Duration = Duration::from_secs(60);
 /// The part of a grace period for which that leaves time.
 const SHORT_GRACE: Duration = Duration::from_secs(30);
 
-/// The time from which [`END_TIMEOUT`] counts for a task that is to end.
-pub(crate) fn ending_since(task: &Task) -> Time {
-    task.meta
-        .updated
-        .after(task.spec.process.stop_grace.saturating_sub(SHORT_GRACE))
+/// The time from which [`END_TIMEOUT`] counts for a task that is to end. One with routes has a grace period for its requests, and
+/// another after its stop signal.
+pub(crate) fn ending_since(state: &State, task: &Task) -> Time {
+    let service = state.get::<Service>(task.service);
+    let periods = 1 + u32::from(service.is_some_and(|service| service.spec.has_routes()));
+    let grace = task.spec.process.stop_grace.saturating_mul(periods);
+    task.meta.updated.after(grace.saturating_sub(SHORT_GRACE))
 }
 
 /// Replaces ended tasks.
@@ -241,7 +244,7 @@ fn end_lost(draft: &mut Draft, service: &Service, slot: Slot) -> Next {
         last = all.max_by_key(|task| task.age()).unwrap_or(last);
     }
     let has_node = match slot {
-        Slot::Number(_) | Slot::Attachment | Slot::Container => true,
+        Slot::Number(_) | Slot::Canary(_) | Slot::Attachment | Slot::Container => true,
         Slot::Node(id) => draft.get(id).is_some_and(|node| takes_task(node, service)),
     };
     // A guest follows its provider, whatever its restart policy.
@@ -274,7 +277,7 @@ fn end(draft: &Draft, task: &Task, next: &Task) -> Time {
         } else {
             next.meta.created
         };
-        return made.max(ending_since(task)).after(END_TIMEOUT);
+        return made.max(ending_since(draft, task)).after(END_TIMEOUT);
     }
     let is_drained = node.is_some_and(|node| node.spec.availability == Availability::Drain);
     // The delay applies to tasks that end by themselves. A task that has lost its node is replaced at once.

@@ -3,9 +3,11 @@
 pub(crate) mod firewall;
 pub(crate) mod ports;
 
+use model::route::Route;
 use model::spec::policy::{ANY, FROM, MODE, RESTRICTING};
 use model::spec::{NetworkSpec, ServiceSpec};
 
+use crate::change::copy_label;
 use crate::object::Service;
 use crate::state::State;
 
@@ -50,8 +52,23 @@ pub(crate) fn keep(
                 kept.push(name);
             }
         }
-        ports::guard_targets(present, earlier, !had_policy && kept.contains(&FROM));
+        let has_new_policy = !had_policy && kept.contains(&FROM);
+        ports::guard_targets(present, earlier, has_new_policy);
+        if opens_route(present, earlier, has_new_policy) {
+            copy_label(&mut earlier.labels, &present.labels, ServiceSpec::HTTP);
+            kept.push(ServiceSpec::HTTP);
+        }
     }
     ports::restore(state, present, earlier);
     kept
+}
+
+/// Whether a route of the `earlier` spec would be a way around a restriction that the service has got since.
+fn opens_route(present: &ServiceSpec, earlier: &ServiceSpec, has_new_policy: bool) -> bool {
+    let open = present.routes();
+    let is_new_way = |route: &Route| {
+        open.iter().all(|other| other.port != route.port)
+            && (has_new_policy || crate::routes::has_restricted_port(present, route))
+    };
+    !earlier.has_default_clients() && earlier.routes().iter().any(is_new_way)
 }

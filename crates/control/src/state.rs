@@ -168,10 +168,23 @@ impl State {
             .find(|network| network.spec.ingress)
     }
 
-    /// Tasks of a service in the order of their slots, including ended ones.
+    /// Tasks of a service in the order of their slots, including ended ones, but not those of its canary.
     pub fn tasks_of(&self, service: Id) -> impl Iterator<Item = &Arc<Task>> {
         let (first, last) = (Slot::Number(0), Slot::Node(Id::new(u128::MAX)));
         self.tasks_between((service, first), (service, last))
+    }
+
+    /// The same for the tasks of its canary.
+    pub fn canary_tasks(&self, service: Id) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks_between(
+            (service, Slot::Canary(0)),
+            (service, Slot::Canary(u64::MAX)),
+        )
+    }
+
+    /// The same for both kinds of tasks.
+    pub fn all_tasks_of(&self, service: Id) -> impl Iterator<Item = &Arc<Task>> {
+        self.tasks_of(service).chain(self.canary_tasks(service))
     }
 
     /// Tasks in a slot of a service, including ended ones.

@@ -84,26 +84,46 @@ impl TrafficReader {
 /// # Errors
 /// When the kernel does not list the sockets. A namespace that is gone has none.
 pub fn open_connections(namespace: &Path, ingress: &[IpAddr]) -> io::Result<Vec<Traffic>> {
-    let sockets = match Netns::open(namespace).and_then(|it| it.run(sock_diag::connections)) {
-        Ok(sockets) => sockets?,
-        Err(error) if error.is_missing() => Vec::new(),
-        Err(error) => return Err(io::Error::other(error)),
-    };
-    let open = sockets.into_iter().filter_map(|(socket, mut count)| {
-        let (server, port) = if ingress.contains(&socket.local.ip()) {
-            (count.sent, count.received) = (count.received, count.sent);
-            (None, socket.local.port())
-        } else if socket.is_accepted || socket.remote.ip().is_loopback() {
-            return None;
-        } else {
-            (Some(socket.remote.ip()), socket.remote.port())
-        };
-        Some(Traffic {
-            namespace: Some(namespace.to_owned()),
-            server,
-            port,
-            count,
-        })
-    });
+    let open = connections(namespace)?
+        .into_iter()
+        .filter_map(|(socket, mut count)| {
+            let (server, port) = if ingress.contains(&socket.local.ip()) {
+                (count.sent, count.received) = (count.received, count.sent);
+                (None, socket.local.port())
+            } else if socket.is_accepted || socket.remote.ip().is_loopback() {
+                return None;
+            } else {
+                (Some(socket.remote.ip()), socket.remote.port())
+            };
+            Some(Traffic {
+                namespace: Some(namespace.to_owned()),
+                server,
+                port,
+                count,
+            })
+        });
     Ok(open.collect())
+}
+
+/// Whether a task has a TCP connection with an address in one of the subnets.
+///
+/// # Errors
+/// As for [`open_connections`].
+pub fn has_peer_in(namespace: &Path, subnets: &[ipnetwork::IpNetwork]) -> io::Result<bool> {
+    let mut peers = connections(namespace)?
+        .into_iter()
+        .map(|(socket, _)| socket.remote.ip());
+    Ok(peers.any(|peer| {
+        subnets
+            .iter()
+            .any(|subnet| subnet.contains(peer.to_canonical()))
+    }))
+}
+
+fn connections(namespace: &Path) -> io::Result<Vec<(sock_diag::Established, TrafficCount)>> {
+    match Netns::open(namespace).and_then(|netns| netns.run(sock_diag::connections)) {
+        Ok(sockets) => sockets,
+        Err(error) if error.is_missing() => Ok(Vec::new()),
+        Err(error) => Err(io::Error::other(error)),
+    }
 }

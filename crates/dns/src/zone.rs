@@ -109,8 +109,9 @@ impl Zone {
         service: &Service,
     ) {
         let endpoint = |backend: &&ServiceEndpoint| &topology.endpoints[&backend.endpoint];
-        let picked =
-            Vec::from_iter(picked(service).filter(|it| endpoint(it).network == service.network));
+        // A client that picks a task by itself would not keep to the share of a canary.
+        let stable = picked(service).filter(|backend| !topology::is_canary(&backend.endpoint));
+        let picked = Vec::from_iter(stable.filter(|it| endpoint(it).network == service.network));
         let addresses = picked.iter().map(endpoint).map(|it| it.addresses);
         let targets = picked
             .iter()

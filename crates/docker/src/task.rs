@@ -71,6 +71,8 @@ pub(crate) async fn list(
     let tasks = tasks.iter().filter(|it| {
         // Attachments without a service are no containers.
         !it.service_id.is_empty()
+            // `docker service scale` and `update` would count these as replicas.
+            && !it.is_canary()
             && filters.any("id", |id| it.id.starts_with(id))
             && filters.any("name", |name| it.name.starts_with(name))
             && filters.any("node", |_| nodes.contains(&it.node_id))

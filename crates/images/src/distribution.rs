@@ -99,12 +99,27 @@ pub(crate) fn client_builder(
     insecure: Option<&[String]>,
     proxies: Arc<Proxies>,
 ) -> Result<ClientBuilder> {
-    Ok(Client::builder()
-        .tls_backend_preconfigured(tls::config(directories, insecure)?)
+    Ok(builder_with(tls::config(directories, insecure)?, proxies))
+}
+
+/// A client that trusts these certificates besides those of the host.
+pub(crate) fn client_builder_trusting(
+    roots: Vec<rustls::pki_types::CertificateDer<'static>>,
+    proxies: Arc<Proxies>,
+) -> Result<ClientBuilder> {
+    Ok(builder_with(
+        tls::config_trusting(roots, &[], None)?,
+        proxies,
+    ))
+}
+
+fn builder_with(tls: rustls::ClientConfig, proxies: Arc<Proxies>) -> ClientBuilder {
+    Client::builder()
+        .tls_backend_preconfigured(tls)
         .proxy(Proxy::custom(move |url| proxies.select(url)))
         .connect_timeout(CONNECT_TIMEOUT)
         .referer(false)
-        .user_agent(concat!("netd/", env!("CARGO_PKG_VERSION"))))
+        .user_agent(concat!("netd/", env!("CARGO_PKG_VERSION")))
 }
 
 /// Attempts at one transfer.

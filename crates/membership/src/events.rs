@@ -1,5 +1,6 @@
 //! Events of the manager on this node: its leadership and quorum, and the changes of the cluster.
 
+mod canary;
 mod cluster;
 
 use std::sync::Arc;

@@ -245,6 +245,7 @@ impl Containers {
             return;
         }
         self.end_archives();
+        self.0.assigned.proxies().adopt_all(&self.0.tasks);
         let all: Vec<_> = lock(&self.0.all).values().cloned().collect();
         let has_process = |it: &&Arc<Container>| lock(&it.running).is_some();
         let mut used: BTreeSet<Id> = all.iter().filter(has_process).map(|it| it.id).collect();

@@ -15,6 +15,7 @@ mod generic;
 pub mod host;
 pub mod images;
 mod lifecycle;
+pub mod proxies;
 pub mod spec;
 pub mod traffic;
 pub mod worker;

@@ -11,6 +11,7 @@ pub(crate) mod directories;
 mod files;
 mod part;
 mod policy;
+mod requests;
 mod statuses;
 mod steps;
 pub(crate) mod unnamed;

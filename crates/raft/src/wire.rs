@@ -110,7 +110,9 @@ mod tests {
 
     #[test]
     fn types_are_those_of_the_newest_format() {
-        let texts = ["subnet", "range", "pools", "subnets", "from", "blocks"];
+        let texts = [
+            "subnet", "range", "pools", "subnets", "from", "blocks", "trusted",
+        ];
         let mut tracer = Tracer::new(&texts.map(|field| (field, "10.0.0.0/8")));
         tracer.add::<Record>("Record").unwrap();
         tracer

@@ -104,7 +104,9 @@ mod tests {
         fn add<T: Message + DeserializeOwned>(tracer: &mut Tracer) {
             tracer.add::<T>(T::NAME).unwrap();
         }
-        let texts = ["subnet", "range", "pools", "subnets", "from", "blocks"];
+        let texts = [
+            "subnet", "range", "pools", "subnets", "from", "blocks", "trusted",
+        ];
         let mut tracer = Tracer::new(&texts.map(|field| (field, "10.0.0.0/8")));
         add::<FromNode>(&mut tracer);
         add::<FromManager>(&mut tracer);

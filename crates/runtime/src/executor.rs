@@ -9,6 +9,7 @@ use std::process::Stdio;
 
 use images::Digest;
 use model::Id;
+use model::route::{HTTP_PORT, HTTPS_PORT, PROXY_COMMAND};
 use model::spec::{Process, Resources, Source, is_volume_name};
 use nix::mount::{MsFlags, mount};
 use serde::de::DeserializeOwned;
@@ -77,6 +78,8 @@ pub struct Keeping {
     pub ipc_namespace_of: Option<i32>,
     /// The running task whose `/etc/resolv.conf` it shares. A VPN rewrites that file for all programs in its network namespace.
     pub resolver_of: Option<Id>,
+    /// Whether the task is the cluster's proxy.
+    pub is_proxy: bool,
 }
 
 impl TaskFiles {
@@ -502,9 +505,24 @@ fn write(executor: &Executor, directory: &Path, files: &TaskFiles) -> Result<(),
         if task.capabilities.is_some() {
             task.hidden.clone_from(&executor.hidden);
         }
+        if files.keeping.is_proxy {
+            make_proxy(&mut task, executor.shim.with_file_name(PROXY_COMMAND));
+        }
     }
     let written = shim::write(&directory.join(shim::TASK), &task);
     written.map_err(to("write the task's settings"))
+}
+
+/// Lets a task run the proxy. Its user may have no access to the directory of the `program`, so the task sees that among its own files.
+fn make_proxy(task: &mut Task, program: PathBuf) {
+    let target = Path::new(shim::SECRETS).join(PROXY_COMMAND);
+    task.command = vec![target.display().to_string()];
+    task.files.push(Mount {
+        source: program,
+        target,
+    });
+    task.listeners = vec![HTTP_PORT, HTTPS_PORT];
+    task.environment.push("LISTEN_FDS=3".to_owned());
 }
 
 /// Writes the task's own files to memory: secrets are not for disks.

@@ -32,7 +32,7 @@ pub use logging::{check_log_patterns, check_log_tag};
 pub use merge::with_image;
 pub use running::Running;
 pub use settings::NodeSettings;
-pub use shim::{End, Exec, Exit, FileStat, Status, descriptor, stream};
+pub use shim::{End, Exec, Exit, FileStat, PROXY_SOCKET, SocketPath, Status, descriptor, stream};
 pub use signal::{NoSignal, Signal};
 pub use size::size_bytes;
 pub use thaw::ThawGuard;

@@ -8,11 +8,16 @@ pub(crate) mod address;
 pub(crate) mod alerts;
 pub(crate) mod backup;
 pub(crate) mod block;
+pub(crate) mod canary;
+pub(crate) mod canary_driver;
+mod canary_status;
 pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod data;
 pub(crate) mod gather;
 pub(crate) mod history;
+pub(crate) mod http_routes;
+pub(crate) mod http_traffic;
 pub(crate) mod logs;
 mod lookup;
 pub(crate) mod migration;
@@ -24,6 +29,7 @@ mod own_ports;
 pub(crate) mod policy;
 pub(crate) mod port_rule;
 pub(crate) mod problems;
+pub(crate) mod proxy;
 pub(crate) mod service;
 pub(crate) mod stack;
 mod state_file;
@@ -140,7 +146,7 @@ pub(crate) async fn remove(
         Resource::Data(DataKind::Config) => take::<Config>(draft, name, command::remove_config),
     });
     let id = removing.await?;
-    let nodes = before.tasks_of(id).filter_map(|it| it.node);
+    let nodes = before.all_tasks_of(id).filter_map(|it| it.node);
     let silent = nodes.filter(|it| {
         before
             .get::<control::Node>(*it)

@@ -3,6 +3,7 @@
 //! Each scrape reads [`NodeApi`] anew and nothing is kept, so the series of a removed object end with it.
 
 mod families;
+mod requests;
 
 use api::{ClientError, NodeApi, SharedApi};
 use axum::http::{StatusCode, header};
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 use crate::ThisNode;
 use crate::refusal::Refusal;
 use families::Scrape;
+use requests::Requests;
 
 /// The setting whose port the targets have.
 const SETTING: &str = "metrics_address";
@@ -52,6 +54,11 @@ async fn scrape(api: &dyn NodeApi) -> Result<Response, ClientError> {
     let (status, tasks, overview) =
         tokio::join!(api.status(), api.task_usage(None), api.overview());
     let (drops, dns, members) = tokio::join!(api.drops(), api.dns_counts(), api.members());
+    let requests = api.http_counters(&[]).await.unwrap_or_default();
+    let certificates = match &overview {
+        Ok(cluster) if cluster.is_leader && cluster.has_quorum => api.certificates().await.ok(),
+        Ok(_) | Err(_) => None,
+    };
     let scrape = Scrape {
         node,
         status: status?,
@@ -61,9 +68,11 @@ async fn scrape(api: &dyn NodeApi) -> Result<Response, ClientError> {
         drops: drops.unwrap_or_default(),
         dns: dns.ok(),
         members: members.unwrap_or_default(),
+        certificates: certificates.unwrap_or_default(),
     };
     let mut registry = Registry::with_prefix("netd");
     registry.register_collector(Box::new(scrape));
+    registry.register_collector(Box::new(Requests(requests)));
     let mut text = String::new();
     encode(&mut text, &registry)
         .map_err(|_| Refusal::Failed("cannot encode the metrics".to_owned()))?;

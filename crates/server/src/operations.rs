@@ -14,6 +14,7 @@ use crate::events::{history as node_history, stream as events};
 use crate::firewall::change as change_port_firewall;
 use crate::flow::list as flows;
 use crate::host::show as host;
+use crate::http_counters::list as http_counters;
 use crate::image::{
     check_login, digest as image_digest, find as image, import as import_image, list as images,
     load as load_images, prune as prune_images, pull as pull_image, push as push_image,
@@ -52,6 +53,10 @@ use crate::managed::backup::{
     list as list_backups, start as start_backups,
 };
 use crate::managed::block::{add as add_blocks, list as blocks, remove as remove_block};
+use crate::managed::canary::{
+    abort as abort_canary, list as canaries, promote as promote_canary, start as start_canary,
+    update as update_canary,
+};
 use crate::managed::changes::wait as await_change;
 use crate::managed::cluster::await_tunnel_probe;
 use crate::managed::cluster::{
@@ -63,6 +68,8 @@ use crate::managed::data::{
     create as create_data, list as list_data, show as data, update as update_data,
 };
 use crate::managed::history::show as history;
+use crate::managed::http_routes::list as http_routes;
+use crate::managed::http_traffic::show as http_traffic;
 use crate::managed::logs::{of_service as service_logs, of_task as task_logs};
 use crate::managed::migration::{
     forget_takeover, step as migration_step, takeover, write_takeover,
@@ -75,6 +82,13 @@ use crate::managed::overview::{node_work, show as overview};
 use crate::managed::policy::{denials, rules as policy_rules};
 use crate::managed::port_rule::change as change_port_rule;
 use crate::managed::problems::list as problems;
+use crate::managed::proxy::certificate::{
+    add as add_certificate, list as certificates, remove as remove_certificate,
+    renew as renew_certificate,
+};
+use crate::managed::proxy::{
+    create as create_proxy, remove as remove_proxy, show as proxy, update as update_proxy,
+};
 use crate::managed::service::{
     create as create_service, list as list_services, plan as plan_service,
     restart as restart_service, roll_back, scale, show as service, update as update_service,
@@ -120,6 +134,9 @@ use crate::volume::{
 /// The name of the object of an operation, from its arguments.
 macro_rules! object {
     (create_service json $spec:ident) => {
+        Some(&*$spec.name)
+    };
+    (add_certificate json $spec:ident) => {
         Some(&*$spec.name)
     };
     (create_alert json $spec:ident) => {

@@ -50,7 +50,7 @@ pub(crate) async fn service_usage(agent: &ThisNode, name: &str) -> Result<Servic
     let state = agent.manager()?.latest().await?;
     let service = state.find::<Service>(name)?.id;
     let running = state
-        .tasks_of(service)
+        .all_tasks_of(service)
         .filter(|it| it.status.state == TaskState::Running && it.desired <= TaskState::Complete);
     let nodes: BTreeSet<_> = running.filter_map(|it| it.node).collect();
     let nodes = nodes

@@ -12,20 +12,17 @@ use anyhow::{Context, Result};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sched::{CloneFlags, setns, unshare};
+use nix::sched::{CloneFlags, unshare};
 use nix::sys::prctl::set_name;
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{Pid, sethostname};
 use rustix::process::{WaitOptions, WaitStatus, wait};
-use shim::{Exit, Mount, Status, Task};
+use shim::{Exit, Mount, SECRETS, Status, Task};
 
-use crate::again;
 use crate::setup::Setup;
-
-/// Secrets are seen below it. The host has an empty directory there.
-const SECRETS: &str = "/run/secrets";
+use crate::{again, listeners};
 
 const SYSFS: &str = "/sys";
 
@@ -37,8 +34,12 @@ const NO_TYPE: Option<&str> = None;
 /// Runs the task in namespaces of its own, and reports its end to the supervisor, which is at stdin.
 pub(crate) fn execute(directory: &Path) -> Result<()> {
     set_name(c"netd-shim")?;
+    // Before any other file stays open: the listeners need the first descriptors.
+    let task = shim::read::<Task>(&directory.join(shim::TASK)).context("read the task");
+    let prepared = task.and_then(|task| Ok((listeners::open(directory, &task)?, task)));
     let mut channel = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let exit = live(directory, &mut channel);
+    let exit =
+        prepared.and_then(|(listeners, task)| live(directory, &task, listeners, &mut channel));
     match exit.unwrap_or_else(|error| Some(Exit::Failed(format!("{error:#}")))) {
         Some(exit) => report(&mut channel, &exit),
         None => Ok(()),
@@ -53,11 +54,15 @@ pub(crate) fn report(channel: &mut impl Write, exit: &Exit) -> Result<()> {
 }
 
 /// `None` when the supervisor has died before the task.
-fn live(directory: &Path, channel: &mut UnixStream) -> Result<Option<Exit>> {
-    let task: Task = shim::read(&directory.join(shim::TASK)).context("read the task")?;
+fn live(
+    directory: &Path,
+    task: &Task,
+    listeners: Vec<OwnedFd>,
+    channel: &mut UnixStream,
+) -> Result<Option<Exit>> {
     let status: Status = shim::read(&directory.join(shim::STATUS)).context("read the status")?;
-    let setup = Setup::new(&task, &status.groups)?;
-    furnish(&task)?;
+    let setup = Setup::new(task, &status.groups)?;
+    furnish(task)?;
     let mut children = SigSet::empty();
     children.add(Signal::SIGCHLD);
     children.thread_block()?;
@@ -67,6 +72,8 @@ fn live(directory: &Path, channel: &mut UnixStream) -> Result<Option<Exit>> {
         .stdin(Stdio::from(OwnedFd::from(other)))
         .spawn()
         .context("start a process")?;
+    // A listener has to close when the command closes it.
+    drop(listeners);
     let command = Pid::from_raw(i32::try_from(command.id())?);
     // It ends when the command has taken the process's place, or with the reason why it cannot.
     let mut said = Vec::new();
@@ -97,10 +104,8 @@ fn live(directory: &Path, channel: &mut UnixStream) -> Result<Option<Exit>> {
 
 /// Makes the namespaces and what is in them.
 fn furnish(task: &Task) -> Result<()> {
-    if let Some(network) = &task.network {
-        let name = network.display();
-        let network = File::open(network).with_context(|| format!("open {name}"))?;
-        setns(network, CloneFlags::CLONE_NEWNET).with_context(|| format!("enter {name}"))?;
+    if task.listeners.is_empty() {
+        listeners::enter_network(task)?;
     }
     unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWUTS | CloneFlags::CLONE_NEWIPC)
         .context("make namespaces")?;

@@ -32,6 +32,12 @@ pub const LOG: &str = "log";
 /// The socket that takes signals.
 pub const CONTROL: &str = "control.sock";
 
+/// The socket on which a task with [`Task::listeners`] listens for netd.
+pub const PROXY_SOCKET: &str = "proxy.sock";
+
+/// A directory in memory that only the task sees. The host has an empty directory there.
+pub const SECRETS: &str = "/run/secrets";
+
 /// The specification of a container, as its OCI runtime reads it.
 pub const SPEC: &str = "config.json";
 /// A link to a copy of the container's runtime. No other runtime can use the container, and its package may be removed.
@@ -56,6 +62,9 @@ pub struct Task {
     pub hostname: Option<String>,
     /// Its network namespace as a file; the host's unless given.
     pub network: Option<PathBuf>,
+    /// TCP ports. With any, only their listeners are in [`Self::network`], and the process stays in the host's namespace. It inherits
+    /// the listeners from descriptor 3 on, and that of [`PROXY_SOCKET`] after them.
+    pub listeners: Vec<u16>,
     /// The name of its control groups, unique on the host.
     pub group: String,
     /// What it may use.

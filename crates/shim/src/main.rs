@@ -21,6 +21,7 @@ mod enter;
 mod exec;
 mod files;
 mod init;
+mod listeners;
 mod log;
 mod log_copy;
 mod pack;

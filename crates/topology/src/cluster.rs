@@ -107,6 +107,7 @@ fn resolve(owners: &[Owner<'_>], data_path_port: Port) -> Resolution {
     topology.steering = steering::join(owners);
     marks::mark(&mut topology, owners);
     marks::remove_replaced(&mut topology, owners);
+    topology.weigh_canaries();
     refusals.sort();
     refusals.dedup();
     let cluster = Cluster {

@@ -24,8 +24,8 @@ pub use part::{NodePart, NodeSteering, PartEndpoint, PartNetwork, PartService};
 pub use problem::{OtherRange, Position, ProblemKind};
 pub use topology::{
     Backend, BackendKind, Changes, Endpoint, Frontend, FrontendKind, HOSTNAME_LENGTH, Ingress,
-    LocalBlocks, LocalInterface, LocalInterfaces, Network, Node, Published, Scope, Service, Slot,
-    Task, TaskId, ThinEndpoint, Topology, owner, service_identity,
+    LocalBlocks, LocalInterface, LocalInterfaces, Network, Node, Published, Routing, Scope,
+    Service, Slot, Task, TaskId, ThinEndpoint, Topology, is_canary, owner, service_identity,
 };
 pub use validate::{NAMESPACES, Place, complete, validate};
 

@@ -406,6 +406,7 @@ impl Topology {
             balancing,
             ports: Vec::new(),
             published,
+            routing: None,
             endpoints: vec![ServiceEndpoint {
                 endpoint: container.name.clone(),
                 weight: WEIGHT,

@@ -81,6 +81,7 @@ pub struct PartService {
     pub backends: Vec<(String, BackendState)>,
     /// Of those that have their own.
     pub targets: BTreeMap<String, crate::raw::Targets>,
+    pub routes: Option<Arc<model::route::Routes>>,
 }
 
 impl NodePart {

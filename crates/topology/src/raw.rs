@@ -177,6 +177,9 @@ pub struct Service {
     pub publish: Vec<Located<Publish>>,
     /// The endpoints behind it.
     pub backends: Vec<Located<Backend>>,
+    /// Its HTTP routes. They have a record of their own, and no key in a file.
+    #[serde(skip)]
+    pub routes: Option<std::sync::Arc<model::route::Routes>>,
 }
 
 /// A port of a VIP.

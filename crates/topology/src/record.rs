@@ -9,6 +9,7 @@
 mod assigned;
 mod idle;
 mod own;
+mod routes;
 mod spans;
 mod starting;
 mod steering;
@@ -66,13 +67,23 @@ type Filtered = Vec<(Located<Publish>, Vec<String>)>;
 /// ones are sent first.
 const FILTERED: &str = "source/";
 /// The prefixes of the records that add to a service, before its name.
-const PARTS: [&str; 6] = [
+const PARTS: [&str; 8] = [
     FILTERED,
+    routes::ROUTES,
+    steering::SHARE,
     starting::STARTING,
     steering::BYPASS,
     steering::HANDOVER,
     steering::STEERING,
     targets::TARGETS,
+];
+/// Adds such a record to its service.
+type Reader = fn(&[u8], &mut Service) -> Result<(), BadRecord>;
+/// The readers by prefix, in the order in which they apply.
+const READERS: [(&str, Reader); 3] = [
+    (starting::STARTING, starting::read),
+    (targets::TARGETS, targets::read),
+    (routes::ROUTES, routes::read),
 ];
 pub(crate) const ENDPOINT: &str = "endpoint/";
 pub(crate) const NETWORK: &str = "network/";
@@ -112,9 +123,13 @@ fn cut_service(mut service: Located<Service>) -> Vec<(String, Arc<[u8]>)> {
         let record = Record::Service(service);
         (record.key(), record.encode())
     };
-    let mut open = service.clone();
+    let (mut open, routes) = (service.clone(), routes::cut(&service.value));
     let filtered = take_filtered(&mut open);
-    let records: Vec<_> = [entry(open)].into_iter().chain(filtered).collect();
+    let records: Vec<_> = [entry(open)]
+        .into_iter()
+        .chain(filtered)
+        .chain(routes.clone())
+        .collect();
     if records.iter().all(|(_, body)| body.len() <= limits::BODY) {
         return records;
     }
@@ -123,6 +138,7 @@ fn cut_service(mut service: Located<Service>) -> Vec<(String, Arc<[u8]>)> {
     ports.sort_by_key(|port| port.value.from != Field::Absent);
     let name = service.value.name.given().map_or("", |it| &it.value);
     let mut records = spans::cut(name, ports);
+    records.extend(routes);
     records.push(entry(service));
     records
 }
@@ -192,7 +208,7 @@ pub fn read<'a>(
     records: impl IntoIterator<Item = (&'a str, &'a Arc<[u8]>)>,
 ) -> BTreeMap<&'a str, Result<Record, BadRecord>> {
     let (mut read, mut filtered) = (BTreeMap::new(), Vec::new());
-    let (mut ranges, mut targets, mut starting) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let (mut ranges, mut parts) = (BTreeMap::new(), Vec::new());
     for (key, body) in records {
         if let Some(place) = spans::parse_key(key) {
             ranges.insert(place, (key, body));
@@ -201,10 +217,11 @@ pub fn read<'a>(
                 Ok(ports) => filtered.push((format!("{SERVICE}{service}"), ports)),
                 Err(bad) => drop(read.insert(key, Err(bad))),
             }
-        } else if key.starts_with(starting::STARTING) {
-            starting.push((key, body));
-        } else if key.starts_with(targets::TARGETS) {
-            targets.push((key, body));
+        } else if let Some(rank) = READERS
+            .iter()
+            .position(|(prefix, _)| key.starts_with(prefix))
+        {
+            parts.push((rank, key, body));
         } else if Record::has_key(key) && !steering::has_key(key) {
             read.insert(key, Record::decode(body));
         }
@@ -216,16 +233,10 @@ pub fn read<'a>(
             read.insert(key, Err(bad));
         }
     }
-    for (key, body) in starting {
+    parts.sort_unstable_by_key(|(rank, ..)| *rank);
+    for (rank, key, body) in parts {
         if let Some(Ok(Record::Service(service))) = read.get_mut(&*object(key))
-            && let Err(bad) = starting::read(body, &mut service.value)
-        {
-            read.insert(key, Err(bad));
-        }
-    }
-    for (key, body) in targets {
-        if let Some(Ok(Record::Service(service))) = read.get_mut(&*object(key))
-            && let Err(bad) = targets::read(body, &mut service.value)
+            && let Err(bad) = READERS[rank].1(body, &mut service.value)
         {
             read.insert(key, Err(bad));
         }
@@ -317,7 +328,7 @@ impl Record {
         let kind = key.split('/').next().unwrap_or_default();
         [
             "ingress", "gateway", "node", "network", "endpoint", "service", "source", "spans",
-            "starting", "targets",
+            "starting", "targets", "site",
         ]
         .contains(&kind)
             || steering::has_key(key)

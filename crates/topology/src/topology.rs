@@ -1,5 +1,6 @@
 //! A cluster whose every reference resolves and whose every address is decided.
 
+mod canaries;
 mod changes;
 mod interfaces;
 pub(crate) mod naming;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use ipnetwork::IpNetwork;
 use model::firewall::{Bypasses, Firewall};
 use model::persistent::OrdMap;
+use model::route::Routes;
 use model::steering::Steering;
 use model::{
     Alias, BackendId, BackendState, Balancing, Carrier, EndpointMode, EndpointName, Family,
@@ -23,7 +25,7 @@ use model::{
 
 pub use changes::Changes;
 pub use interfaces::{LocalBlocks, LocalInterface, LocalInterfaces};
-pub use naming::{HOSTNAME_LENGTH, Slot, service_identity};
+pub use naming::{HOSTNAME_LENGTH, Slot, is_canary, service_identity};
 
 /// The whole cluster, or the part of it that [one node holds](crate::cluster::Store::of_node). Only this crate makes one,
 /// so what it says of itself holds: keys of one map that stand in another exist, and no two of anything share an address.
@@ -190,11 +192,21 @@ pub struct Service {
     pub ports: Vec<PortMapping>,
     /// The ports that it publishes.
     pub published: Vec<Published>,
+    /// Its HTTP routes.
+    pub routing: Option<Routing>,
     /// The endpoints behind it, in the order of the topology.
     pub endpoints: Vec<ServiceEndpoint>,
     /// What clients dial, with the backends of each: one for each VIP and port, and one for each
     /// published port and family of the ingress network.
     pub frontends: Vec<Frontend>,
+}
+
+/// The HTTP routes of a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Routing {
+    /// Of two services with one route, the higher generation has it.
+    pub generation: u64,
+    pub routes: Arc<Routes>,
 }
 
 impl Service {
@@ -382,6 +394,17 @@ impl Topology {
         let whole = self.endpoints.get(name);
         let node = whole.map(|endpoint| &endpoint.task.node);
         node.or_else(|| Some(&self.thin_endpoints.get(name)?.node))
+    }
+
+    /// The addresses of an endpoint's task in the ingress network, whether the endpoint is thin or not.
+    #[must_use]
+    pub fn ingress_of(&self, name: &EndpointName) -> PerFamily<IpAddr> {
+        if let Some(endpoint) = self.endpoints.get(name) {
+            return self.task_of(endpoint).ingress;
+        }
+        let first = naming::task_name(name).and_then(|first| first.parse::<EndpointName>().ok());
+        let thin = self.thin_endpoints.get(first.as_ref().unwrap_or(name));
+        thin.map(|thin| thin.ingress).unwrap_or_default()
     }
 
     /// The task of an endpoint.

@@ -8,6 +8,7 @@ pub(crate) const FILES: &[(&str, &str)] = embed! {
     "index.html" "icon.svg" "style.css"
     "src/main.js" "src/api.js" "src/format.js" "src/html.js" "src/login.js" "src/route.js" "src/state.js"
     "src/parts/action.js" "src/parts/basics.js" "src/parts/chart.js" "src/parts/events.js" "src/parts/graph.js"
+    "src/parts/canary.js" "src/parts/http.js"
     "src/parts/logs.js" "src/parts/problems.js" "src/parts/spec.js" "src/parts/tasks.js" "src/parts/usage.js"
     "src/screens/history.js" "src/screens/node.js" "src/screens/nodes.js" "src/screens/now.js"
     "src/screens/service.js" "src/screens/services.js" "src/screens/stack.js" "src/screens/task.js"

@@ -157,6 +157,10 @@ impl Tab {
                 part!(self, "tasks", SLOW, of_service.clone(), |api, it| async {
                     api.tasks_of(&api.service(&it.service).await?.id).await
                 });
+                part!(self, "routes", SLOW, of_service.clone(), |api, view| api
+                    .http_routes(Some(view.service.clone())));
+                part!(self, "requests", USUAL, never, |api, view| api
+                    .http_traffic(None, Some(view.service.clone())));
                 part!(self, "vip", USUAL, of_service, |api, it| api
                     .vip(&it.service));
 

@@ -54,8 +54,28 @@ fn the_next_command_works_for_two_copies_and_for_an_overdue_backup() -> Result<(
 }
 
 #[test]
+fn certificates_are_ordered_through_a_change_of_the_leader() -> Result<()> {
+    run("proxy/certificates")
+}
+
+#[test]
 fn alerts_outlast_a_failing_receiver_the_leader_and_the_quorum() -> Result<()> {
     run("problems/alerts")
+}
+
+#[test]
+fn routes_answer_on_every_node_and_keep_restrictions() -> Result<()> {
+    run("proxy/routes")
+}
+
+#[test]
+fn no_routed_request_fails_in_an_update_a_drain_or_a_restart_of_netd() -> Result<()> {
+    run("proxy/releases")
+}
+
+#[test]
+fn a_canary_gets_its_share_and_ends_by_promotion_or_failure() -> Result<()> {
+    run("proxy/canaries")
 }
 
 #[test]

@@ -9,9 +9,15 @@ use super::Args;
 
 const GROUPS: [(&str, &str); 7] = [
     ("Cluster", "cluster node token backup migrate"),
-    ("Applications", "stack service task secret config volume"),
+    (
+        "Applications",
+        "stack service canary task secret config volume",
+    ),
     ("Containers", "run exec stats top container image"),
-    ("Network", "network policy address block port watch"),
+    (
+        "Network",
+        "network proxy certificate policy route address block port watch",
+    ),
     (
         "Monitoring",
         "problems alert ui events status traffic doctor",
@@ -60,7 +66,7 @@ const SHARED_VERBS: [(&str, &str, &str); 26] = [
 const SERVICE_HEADINGS: [(&str, &str); 13] = [
     ("Service", "name image on-host mode replicas label with-registry-auth force"),
     ("Process", "args entrypoint env env-file user group workdir hostname domainname init tty stop-* container-label annotation"),
-    ("Ports and networks", "publish network endpoint-mode algorithm affinity allow-* policy host dns*"),
+    ("Ports and networks", "publish route network endpoint-mode algorithm affinity allow-* policy host dns*"),
     ("Data", "mount secret config force-data"),
     ("Placement", "constraint placement-pref replicas-max-per-node"),
     ("Health and restarts", "health-* no-healthcheck restart-*"),
@@ -86,6 +92,7 @@ fn describe_verbs(noun: Command) -> Command {
         match (path, shared) {
             (_, Some((_, _, line))) => verb.about(*line),
             (("service", "create" | "update"), None) => group_options(verb),
+            (("canary", "start"), None) => super::canary::describe_start(group_options(verb)),
             (_, None) => verb,
         }
     })

@@ -3,7 +3,7 @@
 mod cgroup;
 mod container;
 mod entries;
-mod lists;
+pub(super) mod lists;
 mod settings;
 
 use api::cluster::{DataUse, Mode, NetworkUse, ServiceSpec, TaskSpec};
@@ -11,6 +11,7 @@ use clap::ValueEnum;
 
 use super::managed::Detach;
 use super::policy::{PolicyArgs, PolicyChanges};
+use super::route::{RouteArgs, RouteChanges};
 use super::value::{Pair, data, label, network, pair, preference};
 pub(super) use cgroup::CgroupArgs;
 pub(super) use container::ContainerSettings;
@@ -73,6 +74,8 @@ pub(crate) struct Create {
     generic_resource: Vec<Pair<u64>>,
     #[command(flatten)]
     policy: PolicyArgs,
+    #[command(flatten)]
+    routes: RouteArgs,
     #[command(flatten)]
     capabilities: CapabilityArgs,
     #[command(flatten)]
@@ -152,6 +155,7 @@ impl Create {
         spec.ports = all_ports(self.publish).collect();
         add_labels(&mut spec, self.label);
         self.policy.apply(&mut spec);
+        self.routes.apply(&mut spec.labels);
         let task = &mut spec.task;
         task.command = self.command;
         task.networks = self.network;
@@ -253,6 +257,8 @@ pub(crate) struct Update {
     #[command(flatten)]
     policy: PolicyChanges,
     #[command(flatten)]
+    routes: RouteChanges,
+    #[command(flatten)]
     lists: ListChanges,
     #[command(flatten)]
     capabilities: CapabilityArgs,
@@ -281,6 +287,11 @@ impl Update {
         self.container.image.is_some()
     }
 
+    /// Takes `--replicas` out of the options: in `canary start`, it is the number of the canary's tasks.
+    pub(crate) const fn take_replicas(&mut self) -> Option<u64> {
+        self.settings.replicas.take()
+    }
+
     /// Changes what is named, and leaves the rest as it is. Returns warnings for options without effect.
     pub(crate) fn apply(self, spec: &mut ServiceSpec) -> Vec<String> {
         let mut warnings = Warnings(self.settings.unused(spec.mode));
@@ -293,6 +304,7 @@ impl Update {
         warnings.remove_names("label", &mut spec.labels, self.label_rm);
         add_labels(spec, self.label_add);
         warnings.0.extend(self.policy.apply(spec));
+        warnings.0.extend(self.routes.apply(&mut spec.labels));
         warnings.remove(
             "publish",
             &mut spec.ports,
@@ -376,14 +388,17 @@ impl Update {
         task.force += u64::from(self.force);
         self.settings.apply(spec);
         spec.force_data = self.force_data;
-        // Managers refuse a request that merely lacks a restricting label.
-        for name in lifted
-            .into_iter()
-            .filter(|name| !spec.task.labels.contains_key(name))
-        {
+        lift(spec, lifted);
+        warnings.0
+    }
+}
+
+/// States that these restricting labels are removed on purpose. Managers refuse a request that merely lacks such a label.
+fn lift(spec: &mut ServiceSpec, labels: Vec<String>) {
+    for name in labels {
+        if !spec.task.labels.contains_key(&name) {
             spec.labels.entry(name).or_insert_with(|| "any".to_owned());
         }
-        warnings.0
     }
 }
 

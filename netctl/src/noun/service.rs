@@ -43,6 +43,7 @@ impl Shown for Service {
             }),
             rebalance: Some(api::RebalanceStatus::default()),
             ties: vec![api::Tie::default()],
+            canary: Some(Box::new(api::cluster::Canary::example())),
             previous_spec: Some(spec.clone()),
             spec,
             vips: vec![ServiceVip {
@@ -199,7 +200,7 @@ pub(crate) fn describe(service: &Service) -> Vec<String> {
     let health = task.health.as_ref().map(|it| it.test.join(" "));
     let update = service.update.as_ref();
     let update = update.map(|it| format!("{}: {}", it.state, it.message));
-    align(&[
+    let mut lines = vec![
         format!("ID:\t{}", service.id),
         format!("Name:\t{}", service.name),
         format!("Labels:\t{}", cell::list(&labels)),
@@ -225,5 +226,13 @@ pub(crate) fn describe(service: &Service) -> Vec<String> {
         format!("Created:\t{}", service.created),
         format!("Updated:\t{}", service.updated),
         format!("Update:\t{}", cell::optional(update)),
-    ])
+    ];
+    lines.extend(
+        service
+            .canary
+            .as_deref()
+            .map(super::canary::describe)
+            .unwrap_or_default(),
+    );
+    align(&lines)
 }

@@ -86,7 +86,7 @@ struct Awaited<'a> {
     reached: Option<Instant>,
 }
 
-async fn converge(
+pub(super) async fn converge(
     client: &Client,
     names: &[String],
     (goal, reach): (Goal, Reach),
@@ -152,7 +152,8 @@ async fn look(
     let mut looks = Vec::new();
     for awaited in open {
         let service = client.service(awaited.name).await?;
-        let tasks = client.tasks_of(&service.id).await?;
+        let mut tasks = client.tasks_of(&service.id).await?;
+        tasks.retain(|task| !task.is_canary());
         looks.push((service, tasks));
     }
     Ok(looks)

@@ -48,6 +48,9 @@ pub(super) async fn show(
         }
         shown = Some(map);
     }
+    if matches!(style.format, Format::Human) {
+        super::requests::hint(client).await;
+    }
     Ok(())
 }
 

@@ -168,6 +168,7 @@ async fn without_tasks(client: &Client, volume: &str) -> Vec<String> {
             .ok()
             .filter(|it| it.desired > 0 && !is_job(it))?;
         let mut tasks = client.tasks_of(&service.id).await.ok()?;
+        tasks.retain(|task| !task.is_canary());
         tasks.retain(|it| matches!(it.desired_state.as_str(), "ready" | "running"));
         match tasks.iter().find(|it| it.node_id.is_empty()) {
             Some(task) => Some(format!("{name} waits: {}", task.error)),

@@ -59,6 +59,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let local = inputs.local.borrow_and_update().clone();
     let (host, listeners) = (config.host(), config.listeners());
     let mut agent = NodeAgent::new(config, peers, local, inputs.reports.clone());
+    agent.proxies = containers.assigned().proxies().clone();
     tokio::spawn(answer::serve(questions, agent.views()));
     sockets.hold();
     containers.start(agent.states());
@@ -112,9 +113,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let this_node = server::ThisNode::new(handle);
     docker.serve(this_node.clone(), &others);
     discovery.serve(&this_node);
-    server::remove_interrupted_builds(&this_node);
-    tokio::spawn(server::run_alerts(this_node.clone()));
-    tokio::spawn(server::run_backups(this_node.clone()));
+    start_drivers(&this_node);
     // Whichever way the sender goes, serving is over.
     let mut serving = tokio::spawn(server.serve(this_node, async { drop(stopped.await) }));
     supervisor::ready(&agent.states().borrow());
@@ -138,6 +137,15 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     };
     info!("netd exits; the data plane keeps running");
     outcome
+}
+
+/// Starts the work that runs beside the agent and the leader.
+fn start_drivers(this_node: &server::ThisNode) {
+    server::remove_interrupted_builds(this_node);
+    tokio::spawn(server::run_alerts(this_node.clone()));
+    tokio::spawn(server::run_backups(this_node.clone()));
+    tokio::spawn(server::run_certificates(this_node.clone()));
+    tokio::spawn(server::run_canaries(this_node.clone()));
 }
 
 async fn start_peers(config: &Config) -> Result<Option<Peers>> {

@@ -41,6 +41,7 @@ use node::agent::DrainError;
 use node::agent::DrainRequest;
 use node::agent::Gossip;
 use node::agent::{Applied, Audit, Load, State};
+use node::proxies::Proxies;
 
 /// How soon a topology that cannot be on this host yet is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -56,6 +57,8 @@ pub(super) struct NodeAgent {
     host_name: NodeName,
     since: SystemTime,
     dataplane: Option<Dataplane>,
+    /// They get each topology after the kernel, and before other nodes hear that this node has it.
+    pub(super) proxies: Proxies,
     /// Waits for changes that call for an audit, and wakes `audit_trigger`.
     listener: Option<JoinHandle<()>>,
     names: Names,
@@ -193,6 +196,7 @@ impl NodeAgent {
             pending: None,
             current: None,
             translator: None,
+            proxies: Proxies::default(),
             load,
             applied: None,
             reached: Ok(()),

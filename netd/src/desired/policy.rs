@@ -35,7 +35,7 @@ pub(super) struct PolicyIndex {
     published: OrdMap<ServiceName, Targets>,
 }
 
-/// A service's backends on this node, and the targets of its published ports.
+/// A service's backends on this node, and the targets of its published ports and routes.
 #[derive(Clone, Debug, PartialEq)]
 struct Targets {
     /// With their identities.
@@ -49,7 +49,7 @@ impl Targets {
         let service = topology
             .services
             .get(service)
-            .filter(|it| !it.published.is_empty())?;
+            .filter(|service| !service.published.is_empty() || service.routing.is_some())?;
         let endpoints = service.endpoints.iter();
         let tasks = BTreeMap::from_iter(
             endpoints
@@ -81,6 +81,15 @@ impl Targets {
             };
             let targets = ports.entry(nodes).or_default();
             targets.insert((protocol.number(), target.get()));
+        }
+        // The proxy of any node connects, and checks the clients itself.
+        for route in service
+            .routing
+            .iter()
+            .flat_map(|routing| &routing.routes.all)
+        {
+            let targets = ports.entry(Sources::default()).or_default();
+            targets.insert((model::Protocol::Tcp.number(), route.port.get()));
         }
         (!tasks.is_empty()).then_some(Self { tasks, ports })
     }

@@ -128,6 +128,7 @@ impl Reader {
             ports: self.list(table, "ports", "tables", port),
             publish: or_empty(self.list(table, "publish", "tables", publish)),
             backends: or_empty(self.list(table, "backends", "strings and tables", Self::backend)),
+            routes: None,
         }
     }
 

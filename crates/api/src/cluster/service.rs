@@ -53,6 +53,9 @@ pub struct Service {
     /// The directories that keep its tasks on one node.
     #[serde(default)]
     pub ties: Vec<crate::Tie>,
+    /// Its canary, also an aborted one; `null` without one. Its tasks count neither as running nor as desired.
+    #[serde(default)]
+    pub canary: Option<Box<super::Canary>>,
 }
 
 /// An address that stands for a service.

@@ -64,7 +64,7 @@ pub struct Task {
     /// The image of that.
     #[serde(default)]
     pub image: String,
-    /// Whether it is as its service wants it now.
+    /// Whether it is as its service wants its replicas now; never for a canary's task.
     #[serde(default)]
     pub up_to_date: bool,
     /// Of a job's task: the start of the job that it belongs to, as in its service.
@@ -81,6 +81,13 @@ pub struct Task {
 impl Task {
     /// The beginning of the message of a task that runs with less than its service has asked for, or beside another writer.
     pub const STARTED_WITH_REMARK: &str = "started ";
+
+    /// Whether it is a task of its service's canary, and so no replica. Such a task has a name like `web.canary-1`.
+    #[must_use]
+    pub fn is_canary(&self) -> bool {
+        let slot = self.name.strip_prefix(&self.service);
+        slot.is_some_and(|slot| slot.starts_with(".canary-"))
+    }
 }
 
 /// A task's place on a network.

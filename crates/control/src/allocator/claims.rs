@@ -30,6 +30,9 @@ pub(super) fn of(state: &State, (kind, id): Holder) -> Vec<Claim> {
         | Kind::LeftTies
         | Kind::Takeover
         | Kind::Alert
+        | Kind::Proxy
+        | Kind::AcmeAccount
+        | Kind::Certificate
         | Kind::ProblemRecord
         | Kind::NodeData
         | Kind::Edge

@@ -163,7 +163,7 @@ fn is_in_the_way(
 fn is_used(state: &State, network: &Network) -> bool {
     let uses = |service: &Arc<Service>| {
         let mut networks = service.spec.task.networks.iter();
-        let publishes = network.spec.ingress && service.spec.endpoint.needs_ingress();
+        let publishes = network.spec.ingress && service.spec.needs_ingress();
         publishes || networks.any(|it| it.network == network.id)
     };
     let mut users = users(state, network.id).into_iter();
@@ -224,6 +224,9 @@ fn move_user(
         | Kind::LeftTies
         | Kind::Takeover
         | Kind::Alert
+        | Kind::Proxy
+        | Kind::AcmeAccount
+        | Kind::Certificate
         | Kind::ProblemRecord
         | Kind::NodeData
         | Kind::Edge

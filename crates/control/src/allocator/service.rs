@@ -111,7 +111,9 @@ impl Allocator {
         };
         let has_tasks = |vip: &&Vip| {
             state.get::<Network>(vip.network).is_some()
-                && state.tasks_of(service.id).any(|it| is_on(it, vip.network))
+                && state
+                    .all_tasks_of(service.id)
+                    .any(|it| is_on(it, vip.network))
         };
         vips.extend(service.former_vips().filter(has_tasks));
         (vips, outcome)

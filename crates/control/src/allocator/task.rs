@@ -59,12 +59,12 @@ impl Allocator {
         Ok(())
     }
 
-    /// Gives ingress addresses to the tasks that a service had before its first port. Each node would derive some, from the
+    /// Gives ingress addresses to the tasks that a service had before its first port or route. Each node would derive some, from the
     /// records of the whole cluster. New tasks go first, and a shortage holds up nothing.
     pub(super) fn attach_earlier_tasks(&mut self, draft: &mut Draft, service: Id) {
         if draft
             .get::<Service>(service)
-            .is_none_or(|it| it.endpoint.ports.is_empty())
+            .is_none_or(|service| service.endpoint.ports.is_empty() && !service.spec.has_routes())
         {
             return;
         }
@@ -76,7 +76,7 @@ impl Allocator {
                     .iter()
                     .all(|it| Some(it.network) != self.ingress)
         };
-        for id in Vec::from_iter(draft.tasks_of(service).filter(lacks).map(|it| it.id)) {
+        for id in Vec::from_iter(draft.all_tasks_of(service).filter(lacks).map(|it| it.id)) {
             let holder = (Kind::Task, id);
             let Ok(attachment) = self.attach_ingress(draft, holder) else {
                 self.ledger.trim(holder, &claims::of(draft, holder));
@@ -106,7 +106,9 @@ impl Allocator {
         // Also where another service has the port: it may become free. Ports in host mode are translated to this
         // address, too; without it nodes would derive one that changes as other tasks come and go.
         let mut ports = service.iter().flat_map(|it| &it.spec.endpoint.ports);
-        if ports.any(|port| port.mode == PublishMode::Ingress || self.ingress.is_some()) {
+        if ports.any(|port| port.mode == PublishMode::Ingress || self.ingress.is_some())
+            || service.is_some_and(|service| service.spec.has_routes())
+        {
             attachments.push(self.attach_ingress(state, holder)?);
         }
         Ok(attachments)

@@ -7,6 +7,7 @@
 mod notes;
 mod proposal;
 mod refusals;
+mod routes;
 mod shared_network;
 mod takeover;
 mod ties;

@@ -112,7 +112,9 @@ fn check_unused<T: Stored>(
 ) -> Result<(), CommandError> {
     let object = draft.existing::<T>(id)?;
     let uses = |service: &Service| {
-        let mut files = files(&service.spec.task.process).iter();
+        let of_canary = service.live_canary().map(|canary| &canary.task);
+        let specs = of_canary.into_iter().chain([&service.spec.task]);
+        let mut files = specs.flat_map(|spec| files(&spec.process));
         files.any(|file| file.id == id)
     };
     let users = draft

@@ -2,7 +2,9 @@
 
 mod address;
 mod alert;
+mod canary;
 mod edge;
+mod proxy;
 mod stack;
 mod upkeep;
 mod volume;
@@ -13,7 +15,9 @@ use model::{BadName, Family, Id, Port, PublishMode, ServiceName};
 
 pub use self::address::BadAddress;
 pub use self::alert::AlertRefusal;
+pub use self::canary::CanaryRefusal;
 pub use self::edge::BadEdge;
+pub use self::proxy::ProxyRefusal;
 pub use self::stack::StackRefusal;
 pub use self::upkeep::UpkeepRefusal;
 pub use self::volume::VolumeRefusal;
@@ -58,6 +62,10 @@ pub enum CommandError {
     Upkeep(#[from] UpkeepRefusal),
     #[error(transparent)]
     Alert(#[from] AlertRefusal),
+    #[error(transparent)]
+    Proxy(#[from] ProxyRefusal),
+    #[error(transparent)]
+    Canary(#[from] CanaryRefusal),
     /// The token's name is invalid.
     #[error(transparent)]
     TokenName(BadDataName),
@@ -373,7 +381,9 @@ impl CommandError {
             | Self::Secret(_)
             | Self::Config(_)
             | Self::TokenName(_)
+            | Self::Canary(_)
             | Self::Alert(_)
+            | Self::Proxy(_)
             | Self::Edge(_)
             | Self::ApiLabel(_)
             | Self::Schedule(_)

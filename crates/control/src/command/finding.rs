@@ -59,11 +59,14 @@ codes! {
         "After the update, a task with an owned volume or a tied directory would have no node."
         "Correct the constraints or reservations, or move the volume.";
     OpenPort "open-port" Refusal
-        "A published port would be a new way around `netd.allow.from`, or around the allowlist of another port to the same target."
+        "A published port or a route would be a new way around `netd.allow.from`, or around the allowlist of another port to the same target."
         "State the clients by the label `netd.ports.from`, or give that label the value `any`.";
     OtherFiles "other-files" Refusal
         "A directory would replace an owned volume, a relative path would lead to another directory than before, or a new service could miss the directory that a removed service of its stack has left."
         "Copy the files, and use `--force-data`. For a new service, state the node by a constraint.";
+    RouteTaken "route-taken" Refusal
+        "Another service has a route with the same host and path."
+        "First remove the route from that service.";
     SecondWriter "second-writer" Refusal
         "The service would write an owned volume beside a service that is not in the same stack."
         "Set the label `netd.writers=many`.";

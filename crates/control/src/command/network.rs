@@ -371,7 +371,7 @@ fn user(draft: &Draft, network: Id) -> Option<(Kind, Id)> {
             if networks.any(|it| it.network == network) {
                 return Some((Kind::Service, service.id));
             }
-            let mut tasks = draft.tasks_of(service.id);
+            let mut tasks = draft.all_tasks_of(service.id);
             let task = tasks.find(|task| task.uses(network))?;
             Some((Kind::Task, task.id))
         });

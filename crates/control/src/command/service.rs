@@ -176,6 +176,9 @@ fn release(
 
 /// Returns the replaced spec.
 fn set_spec(service: &mut Service, spec: ServiceSpec) -> ServiceSpec {
+    if spec.task != service.spec.task {
+        crate::canary::close(service);
+    }
     service.has_audit_gap = service.has_audit_gap
         && Policy::of_service(&spec).ok() == Policy::of_service(&service.spec).ok();
     replace(&mut service.spec, spec)
@@ -268,7 +271,7 @@ fn check_networks(draft: &Draft, spec: &ServiceSpec) -> Result<(), CommandError>
             return Err(CommandError::SameNetwork { name });
         }
     }
-    if spec.endpoint.needs_ingress() && draft.ingress().is_none() {
+    if spec.needs_ingress() && draft.ingress().is_none() {
         return Err(CommandError::NoIngress);
     }
     Ok(())

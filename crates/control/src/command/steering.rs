@@ -40,7 +40,7 @@ pub(super) fn warnings(state: &State, spec: &ServiceSpec) -> Vec<String> {
             "without a published port",
         ),
         (
-            spec.has_default_clients() && !has_ports,
+            spec.has_default_clients() && !has_ports && !spec.has_routes(),
             ServiceSpec::PORTS_FROM,
             "without a published port",
         ),

@@ -1,5 +1,6 @@
 //! All decisions together, with agents that follow their assignments.
 
+mod canaries;
 mod hiccups;
 mod index;
 mod problems;

@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
-use model::spec::{PublishSpec, ServiceSpec};
+use model::spec::{PublishSpec, ServiceSpec, TaskSpec};
 use model::{Id, Port};
 use serde::{Deserialize, Serialize};
 
-use super::{Meta, Tie};
+use super::{Canary, Meta, Slot, Tie};
 use crate::Time;
 use crate::schedule::Schedule;
 
@@ -63,6 +63,8 @@ pub struct Service {
     /// Whether it has been scaled to 0 from several tasks at a time. It may then return to several.
     #[serde(default)]
     pub has_stopped_replicas: bool,
+    #[serde(default)]
+    pub canary: Option<Box<Canary>>,
 }
 
 /// The runs of a scheduled job. Each is one [`Service::iteration`].
@@ -128,7 +130,20 @@ impl Service {
             rebalance: None,
             ties: Vec::new(),
             has_stopped_replicas: false,
+            canary: None,
         }
+    }
+
+    /// Its canary, unless that has been aborted.
+    #[must_use]
+    pub fn live_canary(&self) -> Option<&Canary> {
+        self.canary.as_deref().filter(|canary| canary.has_tasks())
+    }
+
+    /// The spec that the task of a slot is to have.
+    pub(crate) fn task_spec(&self, slot: Slot) -> &TaskSpec {
+        let canary = self.canary.as_ref().filter(|_| slot.is_canary());
+        canary.map_or(&self.spec.task, |canary| &canary.task)
     }
 
     /// Whether it is a scheduled job between two runs.

@@ -101,6 +101,8 @@ pub enum Slot {
     Attachment,
     /// The same for a container that belongs to its node: the node ends it with the container.
     Container,
+    /// Of a service's [`super::Canary`], from 1.
+    Canary(u64),
 }
 
 impl Slot {
@@ -108,9 +110,14 @@ impl Slot {
     #[must_use]
     pub const fn has_service(self) -> bool {
         match self {
-            Self::Number(_) | Self::Node(_) => true,
+            Self::Number(_) | Self::Node(_) | Self::Canary(_) => true,
             Self::Attachment | Self::Container => false,
         }
+    }
+
+    #[must_use]
+    pub const fn is_canary(self) -> bool {
+        matches!(self, Self::Canary(_))
     }
 }
 
@@ -121,6 +128,7 @@ impl fmt::Display for Slot {
             Self::Node(node) => node.fmt(f),
             Self::Attachment => f.write_str("attachment"),
             Self::Container => f.write_str("container"),
+            Self::Canary(number) => write!(f, "canary-{number}"),
         }
     }
 }

@@ -111,6 +111,12 @@ codes! {
     AddressFault "address-fault" "address" Critical "Floating address {} has a fault"
         "No node holds the address, several do, or its hook fails. See [Floating addresses](../network/addresses.md)."
         "`address ls`";
+    CertificateFails "certificate-fails" "order" Warning "The CA issues no certificate for {}"
+        "The last order for a route's host has failed. It is critical if the host has no valid certificate. See [Certificates](../network/certificates.md#if-an-order-fails)."
+        "`certificate ls`";
+    CertificateExpires "certificate-expires" "certificate" Warning "Certificate {} is at the end of its validity"
+        "A route uses a certificate with less than 14 days and less than a quarter of its lifetime left. It is critical once the certificate has expired. See [Certificates](../network/certificates.md)."
+        "`certificate ls`";
     AlertFails "alert-fails" "alert" Warning "Alert {} is not delivered"
         "The last request to the receiver has failed, or the alert is suspended after a restore of the cluster. See [Get alerts](../operate/alerts.md#if-delivery-fails)."
         "`alert ls`";

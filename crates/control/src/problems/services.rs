@@ -97,7 +97,7 @@ pub(crate) fn is_short(state: &State, name: &str) -> bool {
 fn has_place(state: &State, service: &Service, slot: Slot) -> bool {
     match slot {
         Slot::Node(id) => (state.get::<Node>(id)).is_some_and(|node| takes_task(node, service)),
-        Slot::Number(_) | Slot::Attachment | Slot::Container => true,
+        Slot::Number(_) | Slot::Canary(_) | Slot::Attachment | Slot::Container => true,
     }
 }
 
@@ -188,7 +188,7 @@ impl<'a> Rules<'a> {
             !is_wanted(task)
                 && is_placed(task)
                 && task.node.is_some_and(|node| !self.state.is_down(node))
-                && self.now < ending_since(task).after(END_TIMEOUT)
+                && self.now < ending_since(self.state, task).after(END_TIMEOUT)
         };
         let is_starting = |task: &Arc<Task>| {
             task.is_wanted() && is_placed(task) && task.status.state < TaskState::Running

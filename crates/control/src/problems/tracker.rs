@@ -5,7 +5,10 @@ use std::sync::Arc;
 
 use model::Id;
 
-use super::{Observations, Problem, data, nodes, of_addresses, of_alert, open_records, services};
+use super::{
+    Observations, Problem, certificates, data, nodes, of_addresses, of_alert, open_records,
+    services,
+};
 use crate::object::{
     Alert, Cluster, Network, Node, NodeData, NodeStatus, ProblemRecord, Service, Stored, Task,
     TaskEndings, Volume,
@@ -21,6 +24,9 @@ pub struct Tracker {
     of_services: BTreeMap<Id, Problem>,
     /// The services that each list looks at: see [`services::is_volatile`].
     volatile: BTreeSet<Id>,
+    of_certificates: Vec<Problem>,
+    /// The time at which those change by time alone.
+    certificates_due: Option<Time>,
     /// The problems of volumes, backups, addresses and alerts.
     of_others: Vec<Problem>,
     /// The recorded beginning of each problem, by key.
@@ -42,6 +48,7 @@ impl Tracker {
         self.update_beginnings(&old);
         self.update_nodes(&old);
         self.update_services(&old, now);
+        self.update_certificates(&old, now);
         self.update_others(observed, now);
         if let Some(isolation) = &observed.isolation {
             let mut all = self.ungrouped();
@@ -55,7 +62,9 @@ impl Tracker {
     /// Whether the last list can change by time alone.
     #[must_use]
     pub fn depends_on_time(&self) -> bool {
-        !self.volatile.is_empty() || data::has_due_backup(&self.state)
+        !self.volatile.is_empty()
+            || self.certificates_due.is_some()
+            || data::has_due_backup(&self.state)
     }
 
     fn has_changed<T: Stored + PartialEq + 'static>(&self, old: &State) -> bool {
@@ -134,6 +143,18 @@ impl Tracker {
         ids
     }
 
+    fn update_certificates(&mut self, old: &State, now: Time) {
+        let is_due = self.certificates_due.is_some_and(|due| due <= now);
+        if !is_due && !crate::certificates::have_changed(old, &self.state) {
+            return;
+        }
+        let (all, due) = certificates::all(&self.state, now);
+        self.certificates_due = due;
+        if all != self.of_certificates {
+            (self.of_certificates, self.list) = (all, None);
+        }
+    }
+
     fn update_others(&mut self, observed: &Observations, now: Time) {
         let state = &self.state;
         let all = data::of_volumes(state, now)
@@ -156,7 +177,8 @@ impl Tracker {
 
     fn ungrouped(&self) -> Vec<Problem> {
         let known = self.of_nodes.values().flatten();
-        let known = known.chain(self.of_services.values()).cloned();
+        let known = known.chain(self.of_services.values());
+        let known = known.chain(&self.of_certificates).cloned();
         let mut all = Vec::from_iter(known.map(|problem| self.with_beginning(problem)));
         all.extend_from_slice(&self.of_others);
         all

@@ -259,7 +259,10 @@ impl NodeSet {
         for host in &mut self.all {
             (host.of_service, host.replaced, host.failures) = (0, 0, 0);
         }
-        let wanted: Vec<_> = state.tasks_of(service).filter(|it| is_wanted(it)).collect();
+        let wanted: Vec<_> = state
+            .all_tasks_of(service)
+            .filter(|it| is_wanted(it))
+            .collect();
         for slot in wanted.chunk_by(|one, next| one.slot == next.slot) {
             let newest = slot.iter().map(|it| it.generation).max();
             for task in slot.iter().filter(|it| is_placed(it)) {

@@ -45,6 +45,12 @@ pub enum Key<'a> {
     Guest,
     /// Services with a volume that has options.
     Device,
+    /// Services with a route for this host and path.
+    Route(&'a str, &'a str),
+    /// Services with routes.
+    Routed,
+    /// Services with the record of a canary.
+    Canary,
     /// Services with ties.
     Tied,
     /// Tasks that are not to run, and that a node still has.
@@ -74,7 +80,7 @@ pub enum Sum {
     Endpoints(Id),
     /// Services that name a network.
     Services(Id),
-    /// Services with a port in ingress mode.
+    /// Services with a port in ingress mode, or with a route.
     Publishing,
     /// Tasks of a service that run, and are to go on.
     Serving(Id),
@@ -139,6 +145,9 @@ pub(super) fn digests(object: &Object) -> Vec<u64> {
         | Object::SavedRevision(_)
         | Object::PortRule(_)
         | Object::Alert(_)
+        | Object::Proxy(_)
+        | Object::AcmeAccount(_)
+        | Object::Certificate(_)
         | Object::ProblemRecord(_)
         | Object::Takeover(_) => {}
     }
@@ -180,11 +189,15 @@ fn of_service(service: &Service, add: Add<'_>) {
     stated
         .chain(allocated)
         .for_each(|(port, protocol)| add(Key::Port(port, protocol)));
-    process
-        .secrets
-        .iter()
-        .chain(&process.configs)
-        .for_each(|file| add(Key::Data(file.id)));
+    let routes = spec.routes();
+    for route in &routes {
+        add(Key::Route(&route.host, &route.path));
+    }
+    let of_canary = service.live_canary().map(|canary| &canary.task.process);
+    for process in of_canary.into_iter().chain([process]) {
+        let files = process.secrets.iter().chain(&process.configs);
+        files.for_each(|file| add(Key::Data(file.id)));
+    }
     for rule in Policy::of_service(spec)
         .unwrap_or_default()
         .from
@@ -220,6 +233,8 @@ fn of_service(service: &Service, add: Add<'_>) {
             (spec.mode.is_global(), Key::Global),
             (spec.task.network_provider().is_some(), Key::Guest),
             (has_device, Key::Device),
+            (!routes.is_empty(), Key::Routed),
+            (service.canary.is_some(), Key::Canary),
             (!service.ties.is_empty(), Key::Tied),
         ],
         add,
@@ -333,7 +348,7 @@ pub(super) fn terms(object: &Object) -> Vec<(Sum, u64)> {
             all.push((Sum::AutomaticRange(protocol), ports.count() as u64));
         }
         all.extend(networks(spec).map(|network| (Sum::Services(network), 1)));
-        all.push((Sum::Publishing, spec.endpoint.needs_ingress().into()));
+        all.push((Sum::Publishing, spec.needs_ingress().into()));
     }
     if let Object::Task(task) = object
         && !task.status.state.has_ended()

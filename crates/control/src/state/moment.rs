@@ -47,6 +47,9 @@ impl Object {
             | Self::LeftTies(_)
             | Self::NodeData(_)
             | Self::Alert(_)
+            | Self::Proxy(_)
+            | Self::AcmeAccount(_)
+            | Self::Certificate(_)
             | Self::ProblemRecord(_)
             | Self::Takeover(_) => {}
             Self::TaskEndings(endings) => {

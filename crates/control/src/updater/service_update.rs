@@ -162,7 +162,8 @@ impl<'a> ServiceUpdate<'a> {
     }
 
     /// The spec to return to, with the present restrictions. `None` if the failure is not that of a release, or if the
-    /// earlier spec cannot have those restrictions, as on the network of the host, or excludes the node of a tie.
+    /// earlier spec cannot have those restrictions, as on the network of the host, excludes the node of a tie, or has a
+    /// route that another service has by now.
     fn earlier_spec(&self) -> Option<ServiceSpec> {
         let previous = self.service.previous.as_deref();
         let mut earlier = previous
@@ -171,7 +172,9 @@ impl<'a> ServiceUpdate<'a> {
         let kept = restrictions::keep(self.draft, Some(self.service), &mut earlier);
         let is_stranded = crate::volumes::ties::holding(&self.service.ties, &earlier)
             .any(|(_, tie)| tie.is_excluded(self.draft, &earlier));
-        (!is_stranded && (kept.is_empty() || earlier.check().is_ok())).then_some(earlier)
+        let has_lost_route = crate::routes::taken(self.draft, &earlier).is_some();
+        (!is_stranded && !has_lost_route && (kept.is_empty() || earlier.check().is_ok()))
+            .then_some(earlier)
     }
 
     /// Stops tasks whose replacement runs.

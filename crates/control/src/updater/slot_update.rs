@@ -102,12 +102,14 @@ impl SlotUpdate {
             occupied: past
                 .iter()
                 .filter(|task| is_ending(task))
-                .map(|task| ending_since(task))
+                .map(|task| ending_since(draft, task))
                 .max(),
             stops_first: stops_first(service),
             is_finished,
             takes_task: match slot {
-                Slot::Number(_) | Slot::Attachment | Slot::Container => !is_leaving,
+                Slot::Number(_) | Slot::Canary(_) | Slot::Attachment | Slot::Container => {
+                    !is_leaving
+                }
                 Slot::Node(node) => draft.get(node).is_some_and(|node| takes_task(node)),
             },
         }

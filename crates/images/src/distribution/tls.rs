@@ -24,12 +24,21 @@ pub(super) fn config(
     directories: &[PathBuf],
     insecure: Option<&[String]>,
 ) -> Result<ClientConfig, RegistryError> {
+    config_trusting(Vec::new(), directories, insecure)
+}
+
+/// The same, with further trusted certificates.
+pub(super) fn config_trusting(
+    mut trusted: Vec<CertificateDer<'static>>,
+    directories: &[PathBuf],
+    insecure: Option<&[String]>,
+) -> Result<ClientConfig, RegistryError> {
     #[expect(
         deprecated,
         reason = "it has no post-quantum algorithms; the one that has them needs a C compiler and CMake"
     )]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut trusted = rustls_native_certs::load_native_certs().certs;
+    trusted.extend(rustls_native_certs::load_native_certs().certs);
     for file in files(directories, "crt") {
         trusted.extend(certificates(&file)?);
     }

@@ -93,23 +93,8 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
             detail = describe_encryption(now, &mut event);
         }
         Object::Cluster(now) => {
-            let (before, now) = before
-                .and_then(Cluster::unwrap)?
-                .backups
-                .as_ref()
-                .zip(now.backups.as_ref())?;
-            let records = [
-                (&before.state, &now.state),
-                (&before.retention, &now.retention),
-                (&before.check, &now.check),
-                (&before.survey, &now.survey),
-            ];
-            (detail, event.is_warning) = (
-                records
-                    .into_iter()
-                    .find_map(|(before, now)| backup_failure(before, now))?,
-                true,
-            );
+            let before = before.and_then(Cluster::unwrap)?;
+            (detail, event.is_warning) = (own_backup_failure(before, now)?, true);
             event
                 .attributes
                 .insert("name".to_owned(), "backup".to_owned());
@@ -125,6 +110,9 @@ fn event(state: &State, change: &control::Event) -> Option<Event> {
         | Object::PortRule(_)
         | Object::LeftTies(_)
         | Object::Alert(_)
+        | Object::Proxy(_)
+        | Object::AcmeAccount(_)
+        | Object::Certificate(_)
         | Object::ProblemRecord(_)
         | Object::Takeover(_)
         | Object::Edge(_)
@@ -215,7 +203,10 @@ fn describe_service<'a>(
         .as_ref()
         .filter(|_| has_changed(event, "updatestate"));
     let is_bad = |it| ![UpdateState::Updating, UpdateState::Completed].contains(&it);
-    if let Some(update) = update.filter(|it| is_bad(it.state)) {
+    let abort_reason = before.map_or("", |before| canary(before, now, &mut event.attributes));
+    if !abort_reason.is_empty() {
+        (detail, event.is_warning) = (abort_reason, true);
+    } else if let Some(update) = update.filter(|it| is_bad(it.state)) {
         (detail, event.is_warning) = (&update.message, true);
     } else if let Some(it) = now
         .rebalance
@@ -227,6 +218,20 @@ fn describe_service<'a>(
         detail = "its specification has changed";
     }
     detail
+}
+
+/// Notes the change of a service's canary. Returns the reason if the leader has aborted it, else an empty text.
+fn canary<'a>(before: &Service, now: &'a Service, attributes: &mut Attributes) -> &'a str {
+    let (old, new) = (before.canary.as_deref(), now.canary.as_deref());
+    if let Some((step, reason)) = super::canary::step(old, new, &now.spec.task) {
+        changed(attributes, "canary", ("", step));
+        return reason;
+    }
+    if let Some((old, new)) = old.zip(new) {
+        let [old, new] = [old, new].map(|canary| canary.settings.share.to_string());
+        changed(attributes, "canaryshare", (&old, &new));
+    }
+    ""
 }
 
 /// The same for a volume; `None` unless it has another owner or a new failure.
@@ -269,6 +274,18 @@ fn describe_volume<'a>(
     Some(detail)
 }
 
+fn own_backup_failure<'a>(before: &Cluster, now: &'a Cluster) -> Option<&'a str> {
+    let (before, now) = before.backups.as_ref().zip(now.backups.as_ref())?;
+    let records = [
+        (&before.state, &now.state),
+        (&before.retention, &now.retention),
+        (&before.check, &now.check),
+        (&before.survey, &now.survey),
+    ];
+    let mut records = records.into_iter();
+    records.find_map(|(before, now)| backup_failure(before, now))
+}
+
 fn backup_failure<'a>(before: &BackupRecord, now: &'a BackupRecord) -> Option<&'a str> {
     (now.failures > before.failures).then_some(&now.error)
 }
@@ -289,6 +306,9 @@ fn message(event: &Event, detail: &str) -> String {
         Some(match (key, new.as_str()) {
             (_, "") | ("reachability", "unknown") => return None,
             ("backup", _) => "is not backed up".to_owned(),
+            ("canary", "closed") => "has closed its canary for another release".to_owned(),
+            ("canary", _) => format!("has {new} its canary"),
+            ("canaryshare", _) => format!("gives its canary {new}% of the traffic"),
             ("rebalance", "failed") => "is not rebalanced".to_owned(),
             ("rebalance", "running") => "is being rebalanced".to_owned(),
             ("rebalance", _) => "is rebalanced".to_owned(),

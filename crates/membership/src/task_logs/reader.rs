@@ -191,7 +191,7 @@ fn started(state: &State, source: LogSource) -> Vec<(Id, Id)> {
         Some((task.node.filter(|_| has_started)?, task.id))
     };
     match source {
-        LogSource::Service(id) => state.tasks_of(id).filter_map(place).collect(),
+        LogSource::Service(id) => state.all_tasks_of(id).filter_map(place).collect(),
         LogSource::Task(id) => state.get(id).and_then(place).into_iter().collect(),
     }
 }

@@ -210,6 +210,7 @@ impl Steps for ContainerSteps {
             root,
             keeping: Keeping {
                 resolver_of: None,
+                is_proxy: false,
                 changes: Some(record::changes(&container.directory)),
                 has_input: record.spec.open_stdin,
                 awaits_client: true,

@@ -18,6 +18,7 @@ use tokio::sync::{OwnedRwLockReadGuard, RwLock, RwLockWriteGuard, watch};
 use super::full_name;
 use crate::description;
 use crate::host::lock;
+use crate::proxies::Proxies;
 use crate::spec::{timestamp, wire_task};
 use api_sockets::ApiSockets;
 
@@ -36,6 +37,7 @@ pub struct Assigned {
     supervision: Arc<RwLock<()>>,
     shutdown: watch::Sender<bool>,
     api_sockets: Arc<ApiSockets>,
+    proxies: Proxies,
     volumes: Volumes,
     /// Tasks that netd stops for a client or an import, not for managers.
     interrupted: Arc<Mutex<BTreeMap<Id, Interruption>>>,
@@ -49,6 +51,7 @@ impl Assigned {
             supervision: Arc::default(),
             shutdown: watch::Sender::default(),
             api_sockets: Arc::new(ApiSockets::open(state)),
+            proxies: Proxies::default(),
             volumes: Volumes::new(state),
             interrupted: Arc::default(),
         }
@@ -65,9 +68,20 @@ impl Assigned {
             let gone = Vec::new();
             Arc::make_mut(&mut assignment).apply(Difference { put, gone });
         }
-        *known = assignment.clone();
+        let last = std::mem::replace(&mut *known, assignment.clone());
         drop(known);
         self.api_sockets.follow(&assignment);
+        self.proxies.follow_assignment(&last, &assignment);
+    }
+
+    /// The tasks of the cluster's proxy on this node.
+    pub const fn proxies(&self) -> &Proxies {
+        &self.proxies
+    }
+
+    /// The requests that those tasks have counted.
+    pub async fn proxy_counters(&self) -> Vec<proxy::Counters> {
+        self.proxies.counters().await
     }
 
     /// The sockets of services with the label `netd.api`, by service. They do not block.

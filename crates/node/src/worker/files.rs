@@ -111,6 +111,7 @@ pub(super) fn files(
         keeping: Keeping {
             has_input,
             resolver_of: task.network_of,
+            is_proxy: facts.service.spec.runs_proxy(&task.spec),
             ..Keeping::default()
         },
     })

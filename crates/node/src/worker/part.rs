@@ -46,19 +46,25 @@ fn outbound_addresses(assignment: &Assignment, task: &Task) -> Option<Vec<IpAddr
 /// The settings of a service under each of its names, if it has any.
 fn steering(assignment: &Assignment, service: &Service) -> Vec<(String, ServiceSteering)> {
     let rate = |it: &Published| Some(((it.port, it.spec.protocol), service.spec.rate(&it.spec)?));
+    let canary = service.live_canary();
     let settings = ServiceSteering {
         generation: service.meta.version,
-        prefer: service.spec.prefer(),
+        // A preference would give a canary all or none of a node's connections.
+        prefer: canary.map_or_else(|| service.spec.prefer(), |_| Prefer::default()),
+        canary_share: canary.map_or(0, |canary| canary.settings.share),
         handover: service.spec.handover(),
         bypassed: BTreeSet::new(),
         rates: service.endpoint.ports.iter().filter_map(rate).collect(),
     };
     // A service without addresses and ports may be a removed one, whose name another has by now.
-    let is_unreached = service.endpoint.vips.is_empty() && service.endpoint.ports.is_empty();
+    let is_unreached = service.endpoint.vips.is_empty()
+        && service.endpoint.ports.is_empty()
+        && !service.spec.has_routes();
     if is_unreached
         || (settings.prefer == Prefer::default()
             && settings.rates.is_empty()
-            && settings.handover.is_none())
+            && settings.handover.is_none()
+            && canary.is_none())
     {
         return Vec::new();
     }
@@ -256,6 +262,7 @@ impl View<'_> {
             published,
             backends: vec![self.backend(task, Home::NONE)],
             targets: BTreeMap::new(),
+            routes: None,
         })
     }
 
@@ -276,6 +283,9 @@ impl View<'_> {
         let published: Vec<_> = ports
             .map(|it| (it.port, with_clients(service, it)))
             .collect();
+        let routes = service.spec.routing();
+        let routes = routes.filter(|_| home.is_first && self.ingress.is_some());
+        let has_ports = !published.is_empty() || routes.is_some();
         // A former network gets no new VIP, so there the name leads to the tasks.
         let is_former =
             id.is_some_and(|id| service.spec.task.networks.iter().all(|it| it.network != id));
@@ -286,7 +296,7 @@ impl View<'_> {
         };
         let is_reached = match id {
             Some(_) => mode == EndpointMode::RoundRobin || !vips.is_empty(),
-            None => !published.is_empty(),
+            None => has_ports,
         };
         if !is_reached {
             // Its ports stay open until it has a VIP on a new network.
@@ -298,7 +308,6 @@ impl View<'_> {
             return id.and_then(|_| self.service(service, tasks, apart));
         }
         // Those that are on other networks back the published ports until they are replaced.
-        let has_ports = !published.is_empty();
         let is_here =
             |task: &&&Task| has_ports || id.is_some_and(|id| attachment(task, id).is_some());
         let (name, aliases) = home.call(service.spec.name.as_str());
@@ -309,6 +318,7 @@ impl View<'_> {
         });
         Some(PartService {
             targets: targets.collect(),
+            routes: routes.map(Arc::new),
             name,
             network: home.name(),
             // Unlike the service's own count, it goes on when a service takes the name of another that is gone.

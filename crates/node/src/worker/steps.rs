@@ -18,7 +18,7 @@ use tracing::warn;
 use super::files::etc::node_address;
 use super::files::{Unfit, add_hosts, open_volumes};
 use super::statuses::{ended, status, stopping};
-use super::{Host, Interruption, dependencies, directories, unnamed, writers};
+use super::{Host, Interruption, dependencies, directories, requests, unnamed, writers};
 use crate::description;
 
 use crate::host::lock;
@@ -199,6 +199,7 @@ impl Steps for TaskSteps {
             .executor
             .start(TaskFiles { root, ..files })
             .await?;
+        self.host.assigned.proxies().adopt(&running);
         if !written.is_empty() {
             let own = written
                 .into_iter()
@@ -217,7 +218,7 @@ impl Steps for TaskSteps {
     }
 
     /// Returns when no node gives it new connections any more, as far as they have confirmed that, and short requests that were under
-    /// way have been answered.
+    /// way have been answered. Requests through a proxy have the task's grace period.
     async fn drain(&self) {
         let Some(live) = &self.host.live else {
             return;
@@ -235,6 +236,13 @@ impl Steps for TaskSteps {
         }
         // The farthest node has needed so long for one question and its answer.
         sleep(MAX_REST.min(begin.elapsed() * ROUND_TRIPS)).await;
+        if let Some(task) = &self.task
+            && self
+                .service()
+                .is_some_and(|service| service.spec.has_routes())
+        {
+            requests::await_end(&self.host, task).await;
+        }
     }
 
     async fn keep_files(&self) -> Result<()> {
@@ -243,7 +251,10 @@ impl Steps for TaskSteps {
             return Ok(());
         }
         self.had_volumes.store(true, Ordering::Relaxed);
-        let (service, id, claimed) = (self.service(), self.id, self.claimed());
+        // The files of a canary never become those of its service.
+        let is_canary = self.task.as_ref().is_some_and(|task| task.slot.is_canary());
+        let service = self.service().filter(|_| !is_canary);
+        let (id, claimed) = (self.id, self.claimed());
         let rescuing = spawn_blocking(move || {
             unnamed::rescue(&volumes, &mounted, (service.as_deref(), id), &claimed)
         });

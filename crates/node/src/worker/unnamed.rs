@@ -42,7 +42,7 @@ pub(super) fn name(
     let Some(container) = &mut process.container else {
         return Vec::new();
     };
-    let (mounts, is_passed) = (&mut container.mounts, keeps_unnamed(&service.spec));
+    let (mounts, is_passed) = (&mut container.mounts, passes_on(service, task));
     let stated = mounts.iter_mut().filter_map(|mount| {
         let path = name_one(mount, service, task)?;
         if let Source::Volume { labels, .. } = &mut mount.source {
@@ -121,6 +121,11 @@ pub(super) fn name(
     paths
 }
 
+/// Whether a task gets the unnamed volumes of its service. A canary has its own.
+fn passes_on(service: &Service, task: &Task) -> bool {
+    keeps_unnamed(&service.spec) && !task.slot.is_canary()
+}
+
 fn has_files(volumes: &Volumes, part: &Mount) -> bool {
     let top = match &part.source {
         Source::Bind { path, .. } => Some(path.into()),
@@ -152,7 +157,7 @@ fn name_one(mount: &mut Mount, service: &Service, task: &Task) -> Option<String>
         return None;
     }
     labels.insert(api::Volume::ANONYMOUS.to_owned(), String::new());
-    let holder = if keeps_unnamed(&service.spec) {
+    let holder = if passes_on(service, task) {
         service.volume_holder()
     } else {
         labels.insert(TASK.to_owned(), task.id.to_string());

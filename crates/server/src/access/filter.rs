@@ -20,13 +20,14 @@ macro_rules! unfiltered {
 
 // The rule of the operation decides about all of the answer.
 unfiltered! {
+    Canaries, HttpRoutes, HttpCounters, HttpTraffic,
     Block, FloatingAddress, History, NodeMetrics, NodeWork, Overview, ServiceUsage, TaskUsage, TrafficMap, TrafficRow,
     Accepted, Acknowledged, Archive, Authority, Backup, Convergence, Denial, Denials, Departure, DiskSize, DnsAnswer, DnsCounts, DropCount,
     Endpoint, Feed<BuildEvent>, Feed<Catalog>, Feed<CatalogChange>, Feed<LogEvent>, Feed<PullEvent>, FileChange, FileStat, Finding, Flow, Host,
     ImageOutline, JoinTokens, KeyRotation, Member, Membership, Network, NetworkDetail, Node, PolicyRule, PolicySuggestion, Port, ProbeSent, Process,
     ProcessTable, Pruned, Reference, Sighting, Stack, Streams, Token, TokenSecret, Trace, UnlockKey, Usage, Vip,
     String, VolumeOwner, Watched, StackHold, NodeAudit, BackupItem, BackupSnapshot, BackupStatus, Feed<BackupEvent>, RebalanceReport, RestoredCluster, Value,
-    Alert, ClusterProblem, bool, Entered, Mark, StackHistory, StackReport, Option<model::spec::TakeoverRecord>,
+    Alert, ClusterProblem, Certificate, Proxy, bool, Entered, Mark, StackHistory, StackReport, Option<model::spec::TakeoverRecord>,
 }
 
 impl<T: Filter> Filter for Vec<T> {
@@ -100,6 +101,10 @@ fn service(service: &mut Service) {
         .flat_map(|it| &mut it.last)
         .for_each(|it| it.error.clear());
     service.rebalance = None;
+    if let Some(canary) = &mut service.canary {
+        canary.task = task_spec(std::mem::take(&mut canary.task));
+        canary.reason.clear();
+    }
     if let Some(update) = &mut service.update {
         update.message.clear();
     }

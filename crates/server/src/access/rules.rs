@@ -29,7 +29,11 @@ pub(super) const RULES: Rules = rules! {
         node_traffic traffic addresses blocks cluster_trace
         history node_history node_metrics task_usage service_usage overview node_work task_container node_usage backup_status list_backups
         service_logs task_logs list_data data volume_size list_cluster_volumes volume_owner volume_claims unmoved_volumes check_volume stack_history
-        container_logs container_size wait_for_container processes usage await_change problems alerts;
+        container_logs container_size wait_for_container processes usage await_change problems proxy certificates alerts;
+    Read: canaries http_routes http_counters http_traffic;
+    Operate: abort_canary;
+    // These three decide which tasks get the traffic, as an update of the image does.
+    Admin: start_canary update_canary promote_canary;
     // `updates` limits the last three.
     Operate:
         plan_action run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready apply_stack update_service update_node;
@@ -41,6 +45,7 @@ pub(super) const RULES: Rules = rules! {
         remove force_remove_node create_service create_data update_data attach create_network update_network
         migration_step takeover write_takeover forget_takeover plan_service plan_stack remove_stack tokens create_token remove_token check_token
         create_alert test_alert remove_alert
+        create_proxy update_proxy remove_proxy add_certificate renew_certificate remove_certificate
         create_address move_address update_address remove_address add_blocks remove_block change_port_rule change_port_firewall
         pull_image push_image image_digest check_login save_images load_images import_image
         build_image prune_builds tag_image remove_image prune_images

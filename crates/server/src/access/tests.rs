@@ -30,6 +30,7 @@ fn example<T: DeserializeOwned>() -> T {
         r#"{"Key":"x","Secret":"x","Replicas":1}"#,
         r#"{"Registry":"x","Login":{"User":"x","Password":"x"}}"#,
         r#"{"Restart":{"Name":"x"}}"#,
+        r#"{"Name":"x","Chain":"x","Key":"x"}"#,
     ];
     let found = candidates
         .iter()
@@ -110,10 +111,11 @@ async fn each_role_has_its_operations_and_no_others() {
         export_container container_changes stat_file read_files process_table takeover";
     let details = "doctor flows drops dns dns_counts trace members convergence service_logs task_logs list_data data \
         node_audits node_denials denials policy_rules suggest_policy node_traffic traffic addresses blocks \
+        canaries http_routes http_counters http_traffic \
         cluster_trace history node_history node_metrics task_usage service_usage overview node_work task_container \
         volume_size list_cluster_volumes volume_owner check_volume stack_history container_logs container_size wait_for_container processes usage \
-        node_usage backup_status list_backups await_change problems alerts";
-    let changes = "volume_claims unmoved_volumes plan_action run_job rebalance scale restart_service roll_back hold_stack roll_back_stack restart_container drain ready update_service update_node";
+        node_usage backup_status list_backups await_change problems proxy certificates alerts";
+    let changes = "volume_claims unmoved_volumes plan_action run_job rebalance scale restart_service roll_back abort_canary hold_stack roll_back_stack restart_container drain ready update_service update_node";
     for (grant, refused, passed) in [
         (Grant::Role(Discover), &[secrets, details][..], ""),
         (

@@ -381,7 +381,7 @@ async fn hand_over(
 /// A warning with the services for whose open connections a new holder may pick other tasks.
 fn resets(state: &State) -> Option<String> {
     let picks_otherwise = |service: &Service| {
-        let tasks = state.tasks_of(service.id).filter(|it| it.is_wanted());
+        let tasks = state.all_tasks_of(service.id).filter(|it| it.is_wanted());
         let created = Vec::from_iter(tasks.map(|it| it.meta.created));
         let has_grown = created.windows(2).any(|it| it[0] != it[1]);
         created.len() > 1

@@ -41,7 +41,7 @@ pub(crate) async fn wait(
     };
     let tasks = services
         .iter()
-        .flat_map(|service| state.tasks_of(service.id));
+        .flat_map(|service| state.all_tasks_of(service.id));
     let placed = tasks
         .filter(|task| (TaskState::Assigned..=TaskState::Running).contains(&task.status.state));
     let unchanged = placed
@@ -109,7 +109,7 @@ impl Versions<'_> {
     fn add_service(&mut self, service: &Arc<Service>) {
         let state = self.state;
         self.add(service);
-        for task in state.tasks_of(service.id) {
+        for task in state.all_tasks_of(service.id) {
             self.add::<Task>(task);
             task.node
                 .and_then(|node| state.get::<Node>(node))

@@ -19,7 +19,7 @@ pub(crate) async fn show(agent: &ThisNode, query: &HistoryQuery) -> Result<Histo
     let tasks = state
         .named::<Service>(&query.service)
         .into_iter()
-        .flat_map(|it| state.tasks_of(it.id));
+        .flat_map(|it| state.all_tasks_of(it.id));
     let hosts = BTreeSet::from_iter(
         tasks
             .filter_map(|it| it.node)

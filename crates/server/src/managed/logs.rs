@@ -57,7 +57,7 @@ async fn follow(
     let state = manager.state();
     let source = find(&state);
     let tasks = match &source {
-        Ok(LogSource::Service(id)) => Vec::from_iter(state.tasks_of(*id)),
+        Ok(LogSource::Service(id)) => Vec::from_iter(state.all_tasks_of(*id)),
         Ok(LogSource::Task(id)) => Vec::from_iter(state.get::<control::Task>(*id)),
         Err(_) => Vec::new(),
     };

@@ -35,7 +35,7 @@ pub(crate) async fn show(manager: Manager, name: &str) -> Result<NetworkDetail, 
     let services: Vec<_> = if found.spec.ingress {
         state
             .all::<control::Service>()
-            .filter(|service| service.spec.endpoint.needs_ingress())
+            .filter(|service| service.spec.needs_ingress())
             .collect()
     } else {
         let uses = |service: &control::Service| {

@@ -31,7 +31,7 @@ fn rules_of(state: &State, spec: &ServiceSpec, all: &[&ServiceSpec]) -> Vec<Poli
     let service = state.named::<Service>(spec.name.as_str());
     let tasks = service
         .into_iter()
-        .flat_map(|it| state.tasks_of(it.id))
+        .flat_map(|it| state.all_tasks_of(it.id))
         .filter(|it| it.is_wanted());
     let (uses, mut seen) = (
         spec.task

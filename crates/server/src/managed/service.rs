@@ -77,7 +77,7 @@ pub(super) async fn check_networks(agent: &Handle, spec: &ServiceSpec) -> Result
 /// Adds the digest to a new name of the service's image, and returns a warning if tasks may get an old image. A failed lookup is refused.
 ///
 /// Docker's clients add digests themselves where they want them, as with Swarm. Without one each task resolves the tag.
-async fn resolve_image(
+pub(super) async fn resolve_image(
     agent: &Handle,
     stated: &ServiceSpec,
     spec: &mut model::spec::ServiceSpec,
@@ -262,16 +262,16 @@ pub(crate) async fn create(agent: &ThisNode, stated: &ServiceSpec) -> Result<Acc
     Ok(accepted)
 }
 
-pub(crate) async fn update(
-    agent: &ThisNode,
-    name: &str,
-    change: &Change<ServiceSpec>,
-) -> Result<Accepted, Refusal> {
-    let state = agent.manager()?.latest().await?;
-    let found = state.find::<control::Service>(name)?;
-    check_networks(agent, &change.spec).await?;
-    let mut wanted = accept(agent, &state, &change.spec)?;
-    let task = &change.spec.task;
+/// Converts the spec of an update or a canary, and keeps the present settings that clients cannot state.
+pub(super) async fn accept_change(
+    agent: &Handle,
+    state: &State,
+    found: &control::Service,
+    stated: &ServiceSpec,
+) -> Result<model::spec::ServiceSpec, Refusal> {
+    check_networks(agent, stated).await?;
+    let mut wanted = accept(agent, state, stated)?;
+    let task = &stated.task;
     let now = found.spec.task.process.capabilities;
     if task.cap_add.is_none() && task.cap_drop.is_none() {
         wanted.task.process.capabilities = now;
@@ -283,6 +283,17 @@ pub(crate) async fn update(
         wanted.task.process.capabilities = changed;
     }
     keep_login(&mut wanted, &found.spec);
+    Ok(wanted)
+}
+
+pub(crate) async fn update(
+    agent: &ThisNode,
+    name: &str,
+    change: &Change<ServiceSpec>,
+) -> Result<Accepted, Refusal> {
+    let state = agent.manager()?.latest().await?;
+    let found = state.find::<control::Service>(name)?;
+    let mut wanted = accept_change(agent, &state, &found, &change.spec).await?;
     let (mut origin, mut stale) = (origin(&change.spec), None);
     let follows_tag = state
         .moved(&found.spec)
@@ -404,6 +415,7 @@ pub(super) fn service(state: &State, service: &control::Service) -> Service {
                 .iter()
                 .map(|own| tie(state, service.spec.name.as_str(), own)),
         ),
+        canary: super::canary_status::describe(state, service).map(Box::new),
         rebalance: service.rebalance.as_ref().map(|it| api::RebalanceStatus {
             remaining: it.moves.len() as u64,
             error: it.error.clone(),

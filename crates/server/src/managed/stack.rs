@@ -289,7 +289,7 @@ async fn wait_for_tasks(manager: &Manager, before: &State, name: &str) -> Option
             is_dismissed && status >= TaskState::Assigned && !status.has_ended()
         };
         // The leader dismisses the tasks of a removed service a moment later.
-        let of_services = services.iter().flat_map(|id| state.tasks_of(*id));
+        let of_services = services.iter().flat_map(|id| state.all_tasks_of(*id));
         let others = state
             .candidates::<Task>(Key::Ending)
             .filter(|task| !services.contains(&task.service));

@@ -339,7 +339,7 @@ fn add_audits(
             .gaps
             .push("a node has been removed, with its records".to_owned());
     }
-    let tasks = service.into_iter().flat_map(|it| state.tasks_of(it.id));
+    let tasks = service.into_iter().flat_map(|it| state.all_tasks_of(it.id));
     let late = tasks
         .filter(|it| it.status.state == TaskState::Running)
         .filter_map(|task| {

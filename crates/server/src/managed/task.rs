@@ -35,7 +35,7 @@ pub(crate) async fn list(
     let mut tasks: Vec<_> = match (services, node) {
         (Some(services), _) => services
             .into_iter()
-            .flat_map(|id| state.tasks_of(id))
+            .flat_map(|id| state.all_tasks_of(id))
             .collect(),
         (None, Some(node)) => state.tasks_on(node).collect(),
         (None, None) => state.all().collect(),
@@ -76,7 +76,7 @@ fn newest<'a>(state: &'a State, text: &str) -> Option<&'a Arc<control::Task>> {
     let service = state
         .find::<control::Service>(text.rsplit_once('.')?.0)
         .ok()?;
-    let tasks = state.tasks_of(service.id);
+    let tasks = state.all_tasks_of(service.id);
     tasks
         .filter(|it| name(state, it) == text)
         .max_by_key(|it| (it.is_wanted(), it.meta.created))
@@ -92,6 +92,7 @@ pub(crate) fn name(state: &State, task: &control::Task) -> String {
         Slot::Attachment | Slot::Container => service,
         Slot::Number(number) => format!("{service}.{number}"),
         Slot::Node(node) => format!("{service}.{node}"),
+        Slot::Canary(_) => format!("{service}.{}", task.slot),
     }
 }
 
@@ -153,7 +154,7 @@ fn task(state: &State, task: &control::Task) -> Task {
         },
         slot: match task.slot {
             Slot::Number(number) => number,
-            Slot::Node(_) | Slot::Attachment | Slot::Container => 0,
+            Slot::Node(_) | Slot::Canary(_) | Slot::Attachment | Slot::Container => 0,
         },
         version: task.meta.version,
         created: Some(timestamp(task.meta.created)),
@@ -162,6 +163,7 @@ fn task(state: &State, task: &control::Task) -> Task {
         image: container.map_or_else(String::new, |it| it.image.clone()),
         up_to_date: state
             .get::<control::Service>(task.service)
+            .filter(|_| !matches!(task.slot, Slot::Canary(_)))
             .is_some_and(|service| {
                 // The leader allocates ports a moment after a change.
                 let ports = service.endpoint.ports.iter().map(|it| &it.spec);

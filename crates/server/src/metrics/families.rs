@@ -23,6 +23,8 @@ pub(super) struct Scrape {
     pub(super) drops: Vec<DropCount>,
     pub(super) dns: Option<DnsCounts>,
     pub(super) members: Vec<Member>,
+    /// Only the leader has them.
+    pub(super) certificates: Vec<api::Certificate>,
 }
 
 /// Type, name without `netd_` and `_total`, help, and the value for an object; `None` for no series.
@@ -98,6 +100,12 @@ const PROBLEM: [Family<api::ClusterProblem>; 1] = [
     (Gauge, "problem_start_time_seconds", "Beginning of a problem in netctl problems", |problem| seconds(problem.since)),
 ];
 
+#[rustfmt::skip]
+const CERTIFICATE: [Family<api::Certificate>; 2] = [
+    (Gauge, "proxy_certificate_expiry_timestamp_seconds", "End of a certificate that a route uses", |certificate| seconds(certificate.expires.filter(|_| certificate.is_used)?)),
+    (Gauge, "proxy_certificate_failures", "Failed orders of a certificate in a row", |certificate| certificate.next_order.map(|_| f64::from(certificate.failures))),
+];
+
 const MAP: [Family<(u64, u64)>; 2] = [
     (Gauge, "map_entries", "Entries of an eBPF map", |it| {
         count(it.0)
@@ -128,6 +136,14 @@ impl Collector for Scrape {
         });
         out.families(&TASK, &Vec::from_iter(BTreeMap::from_iter(tasks)))?;
         self.problems(&mut out)?;
+        let certificates = self.certificates.iter().map(|certificate| {
+            let labels = [
+                ("certificate", &*certificate.name),
+                ("source", &certificate.source),
+            ];
+            (labels, certificate)
+        });
+        out.families(&CERTIFICATE, &Vec::from_iter(certificates))?;
         // Only the leader has these, so that sums over all nodes are right.
         let Some(cluster) = self.overview.as_ref().filter(|it| it.is_leader) else {
             return Ok(());

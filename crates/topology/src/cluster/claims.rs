@@ -58,7 +58,7 @@ pub(super) struct Relations {
     pub(super) network: Option<String>,
     /// The nodes that its ports name.
     pub(super) nodes: BTreeSet<String>,
-    /// Whether it is a service with ports, published ones or those of its VIPs, or a task that has nothing but its place
+    /// Whether it is a service with routes or ports, published ones or those of its VIPs, or a task that has nothing but its place
     /// behind published ports.
     pub(super) has_ports: bool,
     /// The endpoints that it lists, if it is a service.
@@ -112,7 +112,9 @@ impl Relations {
                     let nodes = port.nodes.given().into_iter().flat_map(|it| &it.value);
                     self.nodes.extend(nodes.map(|it| it.value.clone()));
                 }
-                self.has_ports = !service.publish.is_empty() || service.ports != Field::Absent;
+                self.has_ports = !service.publish.is_empty()
+                    || service.ports != Field::Absent
+                    || service.routes.is_some();
                 for backend in service.backends {
                     if let Field::Given(endpoint) = backend.value.endpoint {
                         self.backends.push(endpoint.value);

@@ -8,7 +8,7 @@ use model::persistent::Persistent as _;
 use model::{BackendState, EndpointName, NodeName};
 
 use super::Owner;
-use crate::{Slot, Topology};
+use crate::{Slot, Topology, is_canary};
 
 /// Nodes that die within this time count as one failure: of a switch, or of this node itself.
 const ONE_LOSS: Duration = Duration::from_secs(10);
@@ -21,7 +21,7 @@ pub(super) fn mark(topology: &mut Topology, owners: &[Owner<'_>]) {
     if dead.is_empty() {
         return;
     }
-    let endpoints = &topology.endpoints;
+    let (endpoints, steering) = (&topology.endpoints, &topology.steering);
     let mut marked = BTreeMap::new();
     topology.services.retain(|name, service| {
         let service = Arc::make_mut(service);
@@ -30,6 +30,7 @@ pub(super) fn mark(topology: &mut Topology, owners: &[Owner<'_>]) {
             .endpoints
             .iter()
             .filter(|backend| backend.state != BackendState::Starting)
+            .filter(|backend| !is_canary(&backend.endpoint) || steering.canary_share(name) > 0)
             .any(|backend| backend.weight > 0 && died(&backend.endpoint).is_none());
         let last = service
             .endpoints

@@ -1,5 +1,7 @@
 //! Clusters that nodes describe together.
 
+mod routes;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -5,9 +5,10 @@
 //! | nodes and networks | all |
 //! | the networks for which it has a record itself | their services, and the tasks on them or behind them |
 //! | its own tasks | all |
-//! | other services | the published ports, with a [`ThinEndpoint`] for each backend |
+//! | other services | the published ports and the routes, with a [`ThinEndpoint`] for each backend |
 //!
-//! A node outside the routing mesh holds these ports without backends, unless it has one of them itself.
+//! A node outside the routing mesh holds these ports without backends, unless it has one of them itself. It may have a proxy,
+//! so it holds the backends of routes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -101,7 +102,7 @@ impl View {
 
     /// A service without its network; `None` if that leaves nothing.
     fn published_ports(&self, topology: &Topology, service: &Service) -> Option<Service> {
-        if service.published.is_empty() {
+        if service.published.is_empty() && service.routing.is_none() {
             return None;
         }
         let frontends = service.frontends.iter();
@@ -116,11 +117,13 @@ impl View {
             balancing: service.balancing,
             ports: Vec::new(),
             published: service.published.clone(),
+            routing: service.routing.clone(),
             endpoints: service.endpoints.clone(),
             frontends: frontends.cloned().collect(),
         };
         let mut backends = service.endpoints.iter();
         if !self.serves_mesh
+            && service.routing.is_none()
             && !backends.any(|backend| topology.node_of(&backend.endpoint) == Some(&self.node))
         {
             thin.endpoints = Vec::new();

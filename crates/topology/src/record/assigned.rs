@@ -215,6 +215,7 @@ pub(super) fn service(service: &PartService) -> raw::Service {
             .map(|it| publish(it).into())
             .collect(),
         backends: backends.map(Into::into).collect(),
+        routes: service.routes.clone(),
     }
 }
 
@@ -312,6 +313,7 @@ mod tests {
                 published: Vec::new(),
                 backends: backends.collect(),
                 targets: BTreeMap::new(),
+                routes: None,
             })
         };
         let blocks = ["172.30.1.0/24".parse().unwrap()];

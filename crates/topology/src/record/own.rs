@@ -123,19 +123,20 @@ impl OwnRecords {
     }
 
     /// The nodes of a cluster with managers that can send to some endpoints: those on the endpoints' networks, and those
-    /// in the routing mesh if an endpoint is behind a published port.
+    /// in the routing mesh if an endpoint is behind a published port. Any node may have a proxy, which sends to those behind a route.
     pub fn clients(&self, is_meant: impl Fn(&str) -> bool) -> Confirmers {
         let endpoints = self.file.endpoints.iter().map(|entry| &entry.value);
         let endpoints = endpoints.filter(|endpoint| is_meant(text(&endpoint.name)));
         let networks = endpoints.filter_map(|endpoint| endpoint.network.given());
         let clients = Confirmers::with(networks.map(|name| [NETWORK, &name.value].concat()));
-        let mut services = self.file.services.iter().map(|entry| &entry.value);
-        let is_published = services.any(|service| {
+        let services = self.file.services.iter().map(|entry| &entry.value);
+        let backed = Vec::from_iter(services.filter(|service| {
             let mut backends = service.backends.iter();
-            !service.publish.is_empty()
-                && backends.any(|backend| is_meant(text(&backend.value.endpoint)))
-        });
-        if is_published {
+            backends.any(|backend| is_meant(text(&backend.value.endpoint)))
+        }));
+        if backed.iter().any(|service| service.routes.is_some()) {
+            Confirmers::All
+        } else if backed.iter().any(|service| !service.publish.is_empty()) {
             clients.or(&Confirmers::without(NO_MESH.to_owned()))
         } else {
             clients

@@ -1,4 +1,4 @@
-//! Records with a node's zone, and with the preference and rates of its services. Releases before 0.9 ignore them.
+//! Records with a node's zone, and with the preference, the rates and the canary's share of its services. Releases before 0.9 ignore them.
 
 use std::sync::Arc;
 
@@ -15,9 +15,12 @@ pub(super) const HANDOVER: &str = "handover/";
 /// Prefix of the key of its ports that bypass the host's firewall.
 pub(super) const BYPASS: &str = "bypass/";
 
+/// Prefix of the key of its canary's share.
+pub(super) const SHARE: &str = "share/";
+
 pub(super) fn has_key(key: &str) -> bool {
     key == ZONE
-        || [STEERING, HANDOVER, BYPASS]
+        || [STEERING, HANDOVER, BYPASS, SHARE]
             .iter()
             .any(|prefix| key.starts_with(prefix))
 }
@@ -36,7 +39,10 @@ impl NodeSteering {
             .filter(|(_, settings)| !settings.bypassed.is_empty());
         let bypasses = bypassing
             .map(|(name, settings)| (format!("{BYPASS}{name}"), encode(&settings.bypassed)));
-        zone.chain(handovers).chain(bypasses).chain(
+        let sharing = (self.services.iter()).filter(|(_, settings)| settings.canary_share > 0);
+        let shares = sharing
+            .map(|(name, settings)| (format!("{SHARE}{name}"), encode(&settings.canary_share)));
+        zone.chain(handovers).chain(bypasses).chain(shares).chain(
             self.services
                 .iter()
                 .map(|(name, it)| (format!("{STEERING}{name}"), encode(it))),
@@ -46,6 +52,7 @@ impl NodeSteering {
     /// Other and malformed records are left out.
     pub(crate) fn decode<'a>(records: impl IntoIterator<Item = (&'a str, &'a Arc<[u8]>)>) -> Self {
         let (mut steering, mut handovers, mut bypasses) = (Self::default(), Vec::new(), Vec::new());
+        let mut shares = Vec::new();
         for (key, body) in records {
             if key == ZONE {
                 steering.zone = decode(body).ok();
@@ -57,6 +64,8 @@ impl NodeSteering {
                 handovers.push((name.to_owned(), decode(body).ok()));
             } else if let Some(name) = key.strip_prefix(BYPASS) {
                 bypasses.push((name.to_owned(), decode(body).unwrap_or_default()));
+            } else if let Some(name) = key.strip_prefix(SHARE) {
+                shares.push((name.to_owned(), decode(body).unwrap_or(0_u8).min(100)));
             }
         }
         for (name, handover) in handovers {
@@ -64,6 +73,9 @@ impl NodeSteering {
         }
         for (name, ports) in bypasses {
             steering.services.entry(name).or_default().bypassed = ports;
+        }
+        for (name, share) in shares {
+            steering.services.entry(name).or_default().canary_share = share;
         }
         steering
     }

@@ -27,6 +27,29 @@ pub enum Slot {
     Replica(u64),
     /// It belongs to its node, and gets no successor on another.
     Global,
+    /// Of the service's canary. Its successor has the same number.
+    Canary(u64),
+}
+
+/// The beginning of the slot of a canary's task.
+const CANARY: &str = "canary-";
+
+/// Whether an endpoint belongs to a task of a canary.
+#[must_use]
+pub fn is_canary(endpoint: &EndpointName) -> bool {
+    let slot = endpoint.as_str().split('.').nth(1);
+    slot.is_some_and(|slot| slot.starts_with(CANARY)) && task_name(endpoint).is_some()
+}
+
+/// `SERVICE.SLOT.ID`, if an endpoint belongs to the task of a service.
+pub(crate) fn task_name(endpoint: &EndpointName) -> Option<&str> {
+    let name = endpoint.as_str();
+    let end = name
+        .match_indices('.')
+        .nth(2)
+        .map_or(name.len(), |dot| dot.0);
+    name[..end].splitn(3, '.').nth(2)?.parse::<Id>().ok()?;
+    Some(&name[..end])
 }
 
 /// The slot of a task, from one of its endpoints.
@@ -37,6 +60,9 @@ pub(crate) fn slot(endpoint: &EndpointName, task: &TaskId) -> Option<Slot> {
         .rsplit_once(&format!(".{id}"))?
         .0
         .rsplit_once('.')?;
+    if let Some(number) = slot.strip_prefix(CANARY) {
+        return number.parse().ok().map(Slot::Canary);
+    }
     match slot.parse::<Id>() {
         Ok(_) => Some(Slot::Global),
         Err(_) => slot.parse().ok().map(Slot::Replica),

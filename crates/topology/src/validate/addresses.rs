@@ -155,7 +155,7 @@ fn by_line<'a>(users: &Users<'a>) -> Vec<(&'a NodeName, &'a nodes::Draft)> {
     nodes
 }
 
-/// Which tasks are behind a published port. One without a network has its stated address before that: its host name stands for it.
+/// Which tasks are behind a published port or a route. One without a network has its stated address before that: its host name stands for it.
 pub(super) fn serving_tasks(users: &Users<'_>) -> Vec<bool> {
     let has_network = |index: &usize| users.endpoints.all[*index].network.is_some();
     let tasks = users.endpoints.tasks.iter();
@@ -165,7 +165,7 @@ pub(super) fn serving_tasks(users: &Users<'_>) -> Vec<bool> {
     let publishing = users
         .services
         .iter()
-        .filter(|service| !service.published.is_empty());
+        .filter(|service| !service.published.is_empty() || service.routing.is_some());
     for backend in publishing.flat_map(|service| &service.endpoints) {
         if let Some(endpoint) = users.endpoints.get(&backend.endpoint) {
             serving[endpoint.task] = true;

@@ -63,6 +63,7 @@ impl Parts {
                 balancing: draft.balancing,
                 ports: draft.ports.clone(),
                 published: draft.published.clone(),
+                routing: draft.routing.clone(),
                 endpoints: draft.endpoints.clone(),
                 frontends: numbering.frontends(draft, vips, mesh),
             };

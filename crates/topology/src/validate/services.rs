@@ -15,7 +15,7 @@ use super::report::{Key, Names, Report};
 use crate::problem::Position;
 use crate::raw::{self, Field, Located};
 use crate::topology::naming;
-use crate::{ProblemKind, Published, Scope};
+use crate::{ProblemKind, Published, Routing, Scope};
 
 mod published;
 
@@ -44,6 +44,7 @@ pub(super) struct Draft {
     pub(super) endpoints: Vec<ServiceEndpoint>,
     /// Of the endpoints that have their own.
     pub(super) targets: BTreeMap<String, raw::Targets>,
+    pub(super) routing: Option<Routing>,
 }
 
 fn own_targets(backends: &[Located<raw::Backend>]) -> BTreeMap<String, raw::Targets> {
@@ -76,11 +77,11 @@ pub(super) fn read(
     services
 }
 
-/// Whether a service is on no network, and that is meant: it publishes ports and has nothing else to be reached by.
+/// Whether a service is on no network, and that is meant: it has published ports or routes, and nothing else to be reached by.
 fn is_apart(raw: &raw::Service) -> bool {
     let is_absent = matches!(raw.network, Field::Absent) && matches!(raw.ports, Field::Absent);
     let has_names = !raw.vips.is_empty() || !raw.aliases.is_empty();
-    is_absent && !has_names && !raw.publish.is_empty()
+    is_absent && !has_names && (!raw.publish.is_empty() || raw.routes.is_some())
 }
 
 /// Who publishes a port, on which line, and where.
@@ -134,6 +135,10 @@ impl Reader<'_> {
         let published = published.into_iter().map(|(_, it)| it).collect();
         Some(Draft {
             targets: own_targets(&raw.backends),
+            routing: raw.routes.clone().map(|routes| Routing {
+                generation: (raw.generation.given()).map_or(0, |given| given.value.unsigned_abs()),
+                routes,
+            }),
             line,
             name: name?,
             network: network?,

@@ -91,6 +91,18 @@ interface Service {
   PreviousSpec: object | null;
   Vips: { Network: string; Address: string }[];
   Update: { State: string; Started: string; Message: string } | null;
+  Canary: Canary | null;
+}
+interface Canary {
+  Service: string;
+  State: string;
+  Reason: string;
+  Started: string;
+  Share: number;
+  Replicas: number;
+  Running: number;
+  MaxErrors: number | null;
+  Task: { Container: { Image: string } | null };
 }
 interface Task {
   ID: string;
@@ -154,6 +166,21 @@ interface TrafficRow extends Ends {
   Retransmissions: number;
   RoundTripUs: number;
 }
+interface HttpRoute {
+  Name: string;
+  Port: number;
+  IsH2c: boolean;
+  Expires: string | null;
+}
+interface HttpRow {
+  Route: string;
+  Task: string;
+  TaskID: string;
+  Requests: number;
+  Errors: number;
+  MedianUs: number | null;
+  P99Us: number | null;
+}
 interface Denial extends Ends {
   Protocol: string;
   Audited: boolean;
@@ -185,6 +212,8 @@ interface Values {
   history: { Events: PastEvent[]; HasMore: boolean; Warnings: string[] };
   service: Service;
   tasks: Task[];
+  routes: { Routes: HttpRoute[]; Warnings: string[] };
+  requests: { Rows: HttpRow[]; Warnings: string[] };
   vip: { Backends: Backend[]; Published: Backend[] };
   usage: { Tasks: TaskUsage[]; Warnings: string[] };
   logs: LogEvent[];

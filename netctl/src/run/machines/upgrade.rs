@@ -4,16 +4,17 @@ use std::io::Write;
 use std::time::Duration;
 
 use api::cluster::{Node, Role, Service, UnlockKey};
-use api::{Client, NodeApi as _};
+use api::{Client, NodeApi as _, PROXY_SERVICE};
 use tokio::time::{Instant, sleep};
 
 use super::{POLL_INTERVAL, Package, Server, all, check_ready, numbers, wait};
 use crate::args::machines::{Health, Upgrade};
 use crate::failure::Failure;
-use crate::judge::is_job;
+use crate::judge::{Goal, is_job};
 use crate::message;
 use crate::run::input::confirm;
 use crate::run::print::{say, warn};
+use crate::run::progress::{self, Reach};
 
 /// Time for which a node has to stay healthy. Managers notice a lost one within it.
 const STABLE: Duration = Duration::from_secs(3);
@@ -108,10 +109,32 @@ pub(in crate::run) async fn upgrade(
         return Ok(());
     }
     check_health(client, &key, done.iter().collect(), &args.health).await?;
-    say(
-        &[outcome(&client.nodes().await?, target, &args.health)?],
-        out,
-    )
+    let outcome = outcome(&client.nodes().await?, target, &args.health)?;
+    restart_proxy(client, &args.health, out).await?;
+    say(&[outcome], out)
+}
+
+/// Replaces the tasks of the proxy, which outlive netd, and so still run the program of the former release.
+async fn restart_proxy(
+    client: &Client,
+    health: &Health,
+    out: &mut impl Write,
+) -> Result<(), Failure> {
+    let services = client.services().await?;
+    let is_proxy =
+        |service: &&Service| service.name == PROXY_SERVICE && service.spec.task.container.is_none();
+    let Some(proxy) = services.iter().find(is_proxy) else {
+        return Ok(());
+    };
+    warn(&client.restart_service(&proxy.id).await?.warnings);
+    if health.ignore.contains(&proxy.name) {
+        return Ok(());
+    }
+    let (ids, goal) = ([proxy.id.clone()], (Goal::NewSpec, Reach::Nodes));
+    let hint = format!("; the proxy is still restarting: see `netctl service ps {PROXY_SERVICE}`");
+    let limit = Duration::from_millis(health.timeout.saturating_mul(proxy.desired.max(1)));
+    progress::within(Some(limit), &hint, progress::converge(client, &ids, goal)).await?;
+    say(&["The proxy is restarted.".to_owned()], out)
 }
 
 /// The last line of an upgrade. Fails if a node has another release, and was not left out.

@@ -8,7 +8,7 @@ use api::{Client, ClientError, NodeApi as _, STACK_LABEL};
 
 use crate::judge::{Judge, Status, is_job, is_stuck};
 
-/// The services of a stack, with their tasks.
+/// The services of a stack, with their tasks except those of canaries.
 pub(super) struct Snapshot {
     pub(super) services: BTreeMap<String, (Service, Vec<Task>)>,
     time: SystemTime,
@@ -22,7 +22,7 @@ impl Snapshot {
         let mut services: BTreeMap<_, _> = services
             .map(|it| (it.name.clone(), (it, Vec::new())))
             .collect();
-        for task in tasks {
+        for task in tasks.into_iter().filter(|task| !task.is_canary()) {
             if let Some((_, tasks)) = services.get_mut(&task.service) {
                 tasks.push(task);
             }

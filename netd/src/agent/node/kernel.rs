@@ -180,6 +180,7 @@ impl NodeAgent {
             }
             outcome => {
                 self.reset_lost(&pending.topology);
+                self.proxies.follow_topology(pending.topology.clone()).await;
                 self.current = Some(pending.topology);
                 self.load.generation += 1;
                 self.load.loaded_at = Some(SystemTime::now());

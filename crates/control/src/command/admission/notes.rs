@@ -63,6 +63,7 @@ fn of_settings(state: &State, spec: &ServiceSpec, files: Option<&[ServiceSpec]>)
         files.map_or_else(|| policy_paths::of_service(state, spec), |_| Vec::new()),
         steering::warnings(state, spec),
         labels::warnings(spec),
+        Vec::from_iter(super::routes::without_proxy(state, spec)),
         upkeep::warnings(spec),
         service::log::of(spec)
             .map(LogSpec::warnings)

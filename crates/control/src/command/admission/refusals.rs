@@ -33,6 +33,7 @@ pub(super) fn before_change(
     let mut refusals = Vec::from_iter(found.cloned());
     refusals.extend(unfinished_upgrade(state, &proposal.spec));
     refusals.extend(super::shared_network::refusal(state, &proposal.spec));
+    refusals.extend(super::routes::taken(state, &proposal.spec));
     refusals.extend(forked_data(state, proposal));
     refusals.extend(tied_elsewhere(state, proposal));
     refusals.extend(second_writers(state, proposal, &request.verb));
@@ -44,6 +45,7 @@ pub(super) fn before_change(
         refusals.extend(dropped_restrictions(proposal));
         refusals.extend(misspelt_restrictions(proposal));
         refusals.extend(open_ports(proposal));
+        refusals.extend(super::routes::open(proposal));
     }
     refusals
 }
@@ -72,6 +74,7 @@ fn unfinished_upgrade(state: &State, spec: &ServiceSpec) -> Option<Finding> {
     let setting = has_address
         .then_some("a port on one address")
         .or(shared)
+        .or(spec.has_routes().then_some("a route"))
         .or(schedule)
         .or(limit.map(|_| "a time limit"))
         .filter(|_| !state.has_format_10())?;

@@ -478,3 +478,37 @@ fn of_several_lost_volumes_the_problem_names_the_first_by_name() {
     let cause = &cluster.lab.problems()[1].cause;
     assert!(cause.contains("volume a on n1"), "{cause}");
 }
+
+#[test]
+fn a_failed_order_and_the_end_of_a_certificate_in_use_are_problems() {
+    use crate::certificates::tests::{DAY, failure, issued, put_proxy};
+    use crate::certificates::{FailureKind, Work, note_failure};
+
+    let (mut world, mut tracker) = (crate::testing::World::with_nodes(1), Tracker::default());
+    world.decide(|draft| draft.raise(formats::Format::NEWEST));
+    world.decide(|draft| put_proxy(draft, "a.test=80"));
+    let mut list = |world: &crate::testing::World| {
+        let all = tracker.list(&world.state, &Observations::default(), world.time);
+        let ours = all
+            .iter()
+            .filter(|problem| problem.next.contains("certificate"));
+        Vec::from_iter(ours.map(|problem| (problem.code.name(), problem.is_critical)))
+    };
+    assert!(list(&world).is_empty());
+    let begun = world.state.clone();
+    let order = Work::Order(begun.all::<crate::Certificate>().next().unwrap().id);
+    let failure = failure(FailureKind::Refused, SECOND);
+    world.decide(|draft| note_failure(draft, &begun, order, &failure));
+    assert_eq!(list(&world), [("certificate-fails", true)]);
+    for host in ["a.test", "unused.test"] {
+        let (hosts, issued) = (vec![host.to_owned()], issued(world.time, 90 * DAY));
+        world
+            .ask(|draft| command::add_certificate(draft, host, hosts, issued))
+            .unwrap();
+    }
+    for (days, expected) in [(75, None), (2, Some(false)), (13, Some(true))] {
+        world.wait(days * DAY);
+        let expected = expected.map(|is_critical| ("certificate-expires", is_critical));
+        assert_eq!(list(&world), Vec::from_iter(expected));
+    }
+}

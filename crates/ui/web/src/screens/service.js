@@ -4,7 +4,9 @@ import { bytes, command, percent, ports, withoutDigest } from "../format.js";
 import { html } from "../html.js";
 import { Action, NEEDS_OPERATE } from "../parts/action.js";
 import { Badge, Bar, Card, Empty, Facts, NodeLink, StackLink, Time, Warnings } from "../parts/basics.js";
+import { CanaryCard } from "../parts/canary.js";
 import { RecentEvents } from "../parts/events.js";
+import { Routes } from "../parts/http.js";
 import { Logs } from "../parts/logs.js";
 import { Problems, problemsOf } from "../parts/problems.js";
 import { differences, Specification, Values } from "../parts/spec.js";
@@ -56,9 +58,11 @@ export function ServiceScreen({ view, parts, overview, canOperate }) {
     <${Problems} all=${problemsOf(overview, [summary])} />
     <div class="card"><${Facts} rows=${facts} /></div>
     ${service?.Update && html`<${Rollout} service=${service} summary=${summary} tasks=${parts.tasks?.value ?? []} />`}
+    ${service?.Canary && html`<${CanaryCard} canary=${service.Canary} />`}
     <${Warnings} all=${parts.usage?.error ? [parts.usage.error] : parts.usage?.value?.Warnings} />
     <${Charts} usage=${usage} />
     <${Tasks} part=${parts.tasks} overview=${overview} columns=${columns} />
+    <${Routes} parts=${parts} />
     <${Logs} part=${parts.logs} view=${view} />
     ${service && html`<${Specification} spec=${service.Spec} />`}
     <${RecentEvents} parts=${parts} view=${view} />`;

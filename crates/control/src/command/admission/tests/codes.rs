@@ -29,7 +29,34 @@ fn with_address(mut spec: ServiceSpec) -> ServiceSpec {
     spec
 }
 
+fn routed(name: &str, routes: &str) -> ServiceSpec {
+    labelled(plain(name), ServiceSpec::HTTP, routes)
+}
+
 const REFUSALS: &[Row] = &[
+    (Code::RouteTaken, |world| {
+        after(
+            world,
+            &[routed("web", "a.test=80, a.test/api=81")],
+            ["http://A.test/api/=90", "a.test/api/v2=90"].map(|routes| routed("api", routes)),
+        )
+    }),
+    (Code::OpenPort, |world| {
+        let web = labelled(routed("web", "a.test=80"), FROM, "none");
+        let open = labelled(web.clone(), ServiceSpec::PORTS_FROM, ANY);
+        after(world, &[], [web, open])
+    }),
+    (Code::OpenPort, |world| {
+        let web = |routes| publishing(routed("web", routes), 8080, OFFICE);
+        after(world, &[], ["a.test=80", "a.test=81"].map(web))
+    }),
+    (Code::UnfinishedUpgrade, |world| {
+        let web = routed("web", "a.test=80");
+        [
+            cluster_of(Format::new(9)).codes_of(web.clone()),
+            world.codes_of(web),
+        ]
+    }),
     (Code::SharedNetwork, |world| {
         let mut app = plain("app");
         let labels = &mut app.task.process.labels;
@@ -299,4 +326,19 @@ fn each_code_has_a_request_that_gets_it_and_one_that_does_not() {
         untested.retain(|other| other != code);
     }
     assert_eq!(untested, []);
+}
+
+#[test]
+fn a_rollback_brings_no_route_back_around_a_new_restriction() {
+    for (next, expected) in [
+        (plain("web"), true),
+        (labelled(plain("web"), FROM, "none"), false),
+        (publishing(plain("web"), 8080, OFFICE), false),
+    ] {
+        let mut world = cluster();
+        world.run(routed("web", "a.test=80"));
+        let id = world.run(next);
+        world.admit(Verb::Rollback { id, version: None });
+        assert_eq!(world.service(id).spec.has_routes(), expected);
+    }
 }

@@ -1,0 +1,38 @@
+//! The owners of HTTP routes. A host and a path belong to one service.
+
+use std::sync::Arc;
+
+use model::route::Route;
+use model::spec::ServiceSpec;
+
+use crate::object::Service;
+use crate::state::{Key, State};
+
+/// A route of the spec that another service has, with that service.
+pub(crate) fn taken<'a>(state: &'a State, spec: &ServiceSpec) -> Option<(Route, &'a Arc<Service>)> {
+    spec.routes().into_iter().find_map(|route| {
+        let has_it = |other: &&Arc<Service>| {
+            other.spec.name != spec.name
+                && (other.spec.routes().iter()).any(|own| own.place() == route.place())
+        };
+        let key = Key::Route(&route.host, &route.path);
+        let owner = state.candidates::<Service>(key).find(has_it)?;
+        Some((route, owner))
+    })
+}
+
+/// Whether the `new` spec lacks a route of the `old` one, or some of its clients.
+pub(crate) fn are_narrowed(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    old.routing().is_some_and(|old| {
+        let new = new.routing().unwrap_or_default();
+        let stays = |route: &Route| new.all.iter().any(|kept| kept.name() == route.name());
+        !old.all.iter().all(stays) || !new.from.covers(&old.from)
+    })
+}
+
+/// Whether a published port leads to the port of a route, for some clients or on some addresses only.
+pub(crate) fn has_restricted_port(spec: &ServiceSpec, route: &Route) -> bool {
+    let ports = spec.endpoint.ports.iter();
+    let mut ways = ports.filter(|port| port.target == route.port);
+    ways.any(|port| !port.from.is_empty() || !port.addresses.is_empty())
+}
