@@ -151,7 +151,7 @@ pub(super) fn memory() -> Result<Vec<Row>> {
 }
 
 /// Memory of a process in MB; what it shares with others is counted in parts.
-fn proportional(process: &Path) -> Result<f64> {
+pub(super) fn proportional(process: &Path) -> Result<f64> {
     let text = fs::read_to_string(process.join("smaps_rollup"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("Pss:"));
     let size = line.context("no size")?.trim().trim_end_matches(" kB");

@@ -35,6 +35,7 @@ mod overlay;
 mod packet;
 mod policy;
 mod profile;
+mod proxy;
 mod reference;
 mod release;
 mod report;
@@ -73,7 +74,7 @@ struct Arguments {
     /// Time per system and round in seconds, 0.1 to 600, divided into short turns.
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
-    /// Also print the CPU time per operation by function, for measurements of traffic, `packet-ns` and `dns`.
+    /// Also print the CPU time per operation by function, for measurements of traffic, `packet-ns`, `dns` and `proxy`.
     #[arg(long)]
     profile: bool,
     /// Number of services in the large cluster of `commands`.

@@ -8,7 +8,7 @@ use crate::traffic::Work;
 use crate::{
     Effort, backup, catalog, change, cluster, commands, containers, counted, dns, encrypted,
     failover, flat, flows, gossip, ingress, load, managers, masquerade, migrate, multicast,
-    observe, overlay, packet, policy, restart, scale, vip, volume,
+    observe, overlay, packet, policy, proxy, restart, scale, vip, volume,
 };
 
 /// A measurement.
@@ -77,6 +77,8 @@ pub(crate) enum Measurement {
     Name,
     /// Names asked for from inside a task, against unbound and dnsmasq.
     Dns,
+    /// CPU time and memory of the HTTPS proxy, against nginx, HAProxy, Traefik and Caddy.
+    Proxy,
     /// The manager that leads dies: until the next order is carried out.
     LeaderKill,
     /// A machine dies: until its task runs elsewhere.
@@ -160,6 +162,7 @@ pub(crate) fn run(measurement: Measurement, effort: &Effort) -> Result<Vec<Row>>
         Measurement::Detect => gossip::members(effort),
         Measurement::Name => gossip::name(effort),
         Measurement::Dns => dns::run(effort),
+        Measurement::Proxy => proxy::run(effort),
         Measurement::LeaderKill => cluster::leader_kill(effort),
         Measurement::WorkerKill => cluster::worker_kill(effort),
         Measurement::Rolling => cluster::rolling(effort),

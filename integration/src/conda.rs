@@ -32,6 +32,14 @@ pub fn traefik() -> Result<Option<PathBuf>> {
     find("traefik", "traefik=3.7.1", is_new)
 }
 
+/// Finds Caddy 2, or installs it as [`compose`] does.
+///
+/// # Errors
+/// When the installation fails.
+pub fn caddy() -> Result<Option<PathBuf>> {
+    find("caddy", "caddy=2.11.2", has_version)
+}
+
 /// Finds buildx, or installs it as [`compose`] does.
 ///
 /// # Errors

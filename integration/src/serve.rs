@@ -33,6 +33,8 @@ pub struct Server {
     /// Whether replies to datagrams use the source address that the routes select, like many
     /// servers that listen on all addresses, instead of the address of the request.
     pub naive: bool,
+    /// Whether every HTTP request gets the status 500, as from a bad release.
+    pub broken: bool,
 }
 
 /// An answer of the server.

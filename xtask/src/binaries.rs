@@ -24,6 +24,7 @@ pub(crate) const PROGRAMS: &[&str] = &[
     "--workspace",
     "--bin=netd",
     "--bin=netd-shim",
+    "--bin=netd-proxy",
     "--bin=netctl",
     "--bin=netd-lab",
 ];

@@ -18,9 +18,10 @@ const FILES: [(&str, &str, u32); 3] = [
     ("LICENSE", "usr/share/doc/netd/copyright", 0o644),
     ("CHANGELOG.md", "usr/share/doc/netd/changelog", 0o644),
 ];
-const PROGRAMS: [(&str, &str); 3] = [
+const PROGRAMS: [(&str, &str); 4] = [
     ("netd", "usr/sbin/netd"),
     ("netd-shim", "usr/sbin/netd-shim"),
+    ("netd-proxy", "usr/sbin/netd-proxy"),
     ("netctl", "usr/bin/netctl"),
 ];
 const COMPLETIONS: [(&str, &str); 3] = [

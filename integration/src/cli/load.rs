@@ -25,6 +25,9 @@ pub(crate) struct Serve {
     /// Answer datagrams from the address that the routes select, not from the requested one.
     #[arg(long)]
     naive: bool,
+    /// Answer every HTTP request with the status 500.
+    #[arg(long, env = "BROKEN")]
+    broken: bool,
 }
 
 pub(crate) fn serve(arguments: Serve) -> Result<()> {
@@ -33,12 +36,14 @@ pub(crate) fn serve(arguments: Serve) -> Result<()> {
         node,
         port,
         naive,
+        broken,
     } = arguments;
     integration::serve::run(Server {
         task,
         node,
         port,
         naive,
+        broken,
     })
 }
 

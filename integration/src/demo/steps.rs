@@ -3,6 +3,7 @@
 mod alerts;
 mod encryption;
 mod failures;
+mod https;
 mod policy;
 mod stack;
 mod under_load;
@@ -63,6 +64,7 @@ pub(super) fn run_all(session: &mut Session) -> Result<()> {
     failures::fail_node(session)?;
     alerts::show(session)?;
     inspect(session)?;
+    https::show(session)?;
     let file = stack::deploy(session)?;
     policy::show(session, &file)?;
     stack::drain(session)?;

@@ -63,6 +63,10 @@ fn respond(
     ends: Ends<'_>,
 ) -> io::Result<()> {
     let (reader, writer) = ends;
+    if service.server.broken {
+        let status = "500 Internal Server Error";
+        return write_status(writer, head, status, "text/plain", "broken\n");
+    }
     let target = head.word(1);
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     match (head.word(0), path) {

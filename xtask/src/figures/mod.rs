@@ -15,6 +15,8 @@ use crate::workspace::Workspace;
 const DATA: &str = "docs/benchmarks.jsonl";
 const PAGE: &str = "docs/benchmarks.md";
 const CHART: &str = "docs/images/benchmarks.svg";
+/// The result of a goal that the data may lack.
+const UNMEASURED: &str = "–";
 
 /// Results by name and variant, with a space between them: the ratio if there is one, else the value and its unit.
 struct Figures(BTreeMap<String, (f64, String)>);
@@ -87,7 +89,7 @@ impl Figures {
 
     /// Sets the result in a row of the table, in bold if it misses the floor. Other lines stay as they are.
     fn fill(&self, line: &str) -> Result<String> {
-        let ["", name, subject, floor, aim, _, ""] =
+        let ["", name, subject, floor, aim, result, ""] =
             Vec::from_iter(line.split('|').map(str::trim))[..]
         else {
             return Ok(line.to_owned());
@@ -95,6 +97,9 @@ impl Figures {
         let Some(key) = name.strip_prefix('`').and_then(|it| it.strip_suffix('`')) else {
             return Ok(line.to_owned());
         };
+        if result == UNMEASURED && !self.0.contains_key(key) {
+            return Ok(line.to_owned());
+        }
         let (value, unit) = self.get(key)?;
         let digits = match value.abs() {
             0.0 | 50.0.. => 0,
@@ -136,6 +141,8 @@ mod tests {
             "| `a y` | b | ≤ 200 MB | 9 | **238 MB** |"
         );
         assert_eq!(fill("| `a z` | b |").unwrap(), "| `a z` | b |");
+        let unmeasured = "| `a z` | b | ≥ 1 | 2 | – |";
+        assert_eq!(fill(unmeasured).unwrap(), unmeasured);
         assert!(
             fill("| `a z` | b | ≥ 1 | 2 | |")
                 .unwrap_err()

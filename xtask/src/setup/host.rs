@@ -21,6 +21,7 @@ pub(super) const LAB: &[Tool] = &[
     ("ip", "iproute2"),
     ("nft", "nftables"),
     ("nsenter", "util-linux"),
+    ("openssl", "openssl"),
     ("ping", "iputils-ping"),
     ("restic", "restic"),
     ("rsync", "rsync"),
@@ -30,7 +31,7 @@ pub(super) const LAB: &[Tool] = &[
 ];
 
 /// The programs of `examples/shop`, for the demo and for tests.
-pub(super) const SHOP: &[Tool] = &[("nginx", "nginx"), ("pg_ctlcluster", "postgresql")];
+pub(super) const SHOP: &[Tool] = &[NGINX, ("pg_ctlcluster", "postgresql")];
 
 /// Further programs for tests.
 pub(super) const TESTS: &[Tool] = &[
@@ -89,6 +90,10 @@ const PEERS: &[(&str, &[Tool])] = &[
     ("ingress", &[HAPROXY, ("ufw", "ufw")]),
     ("migrate", &[DOCKERD]),
     ("observe", &[CHROMIUM]),
+    (
+        "proxy",
+        &[("h2load", "nghttp2-client"), HAPROXY, NGINX, ("wrk", "wrk")],
+    ),
     ("pull", &[REGISTRY, SKOPEO, ("umoci", "umoci")]),
     ("raft", &[ETCD]),
     ("run", &[DOCKERD]),
@@ -101,6 +106,7 @@ const DIG: Tool = ("dig", "bind9-dnsutils");
 const DOCKERD: Tool = ("dockerd", "docker.io");
 const ETCD: Tool = ("etcd", "etcd-server");
 const HAPROXY: Tool = ("haproxy", "haproxy");
+const NGINX: Tool = ("nginx", "nginx");
 const REGISTRY: Tool = ("docker-registry", "docker-registry");
 const SKOPEO: Tool = ("skopeo", "skopeo");
 

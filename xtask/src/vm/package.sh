@@ -135,7 +135,7 @@ upgrade_keeps_settings_and_tasks() {
 removal_ends_tasks_and_keeps_settings() {
     netctl run --rm --volume kept:/data box:1 touch /data/rows
     apt remove --yes netd
-    not pgrep --exact --list-full 'netd|netd-shim|sleep|busybox'
+    not pgrep --exact --list-full 'netd|netd-shim|netd-proxy|sleep|busybox'
     not pgrep --full --list-full '^netd hold'
     not test -e /var/run/docker.sock
     not systemctl cat netd
