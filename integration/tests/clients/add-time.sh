@@ -1,7 +1,7 @@
 # For `bench migrate`: prints the milliseconds of an installation by ssh and apt alone, and those of `node add`.
 source "$(dirname "$0")/prelude.sh"
 # The packages carry the programs, to a directory that each node has for itself.
-install --strip -D -t package/var/cache/apt/netd "$PROGRAMS"/{netd,netd-shim,netctl}
+install --strip -D -t package/var/cache/apt/netd "$PROGRAMS"/{netd,netd-shim,netd-proxy,netctl}
 source "$HERE/packages.sh"
 
 measure() {

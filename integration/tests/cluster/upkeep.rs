@@ -1,4 +1,4 @@
-//! Scheduled jobs, rebalancing, backups, and the example for HTTPS. The scripts have the steps.
+//! Scheduled jobs, rebalancing, backups, and the examples for HTTPS. The scripts have the steps.
 
 use std::os::unix::fs::symlink;
 
@@ -104,12 +104,29 @@ fn the_tutorial_leads_from_empty_machines_to_https_and_backups() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let Some((traefik, weed)) = conda::traefik()?.zip(conda::seaweedfs()?) else {
-        report_skip("neither Traefik and SeaweedFS nor micromamba are there");
+    let Some(weed) = conda::seaweedfs()? else {
+        report_skip("neither SeaweedFS nor micromamba is there");
         return Ok(());
     };
     let lab = nodes("tutorial", 3)?;
     symlink(&weed, lab.file("weed"))?;
-    image::write_program("traefik:v3", &lab.file("traefik.tar"), &traefik)?;
     run_in_lab(lab, "tutorial")
+}
+
+mod long {
+    use super::{Result, can_make_labs, cluster, conda, image, report_skip, run_in_lab};
+
+    #[test]
+    fn the_example_with_traefik_keeps_its_certificates_through_a_drain() -> Result<()> {
+        if !can_make_labs() {
+            return Ok(());
+        }
+        let Some(traefik) = conda::traefik()? else {
+            report_skip("neither Traefik nor micromamba is there");
+            return Ok(());
+        };
+        let lab = cluster("ownproxy")?;
+        image::write_program("traefik:v3", &lab.file("traefik.tar"), &traefik)?;
+        run_in_lab(lab, "traefik")
+    }
 }
