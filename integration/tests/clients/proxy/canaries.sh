@@ -6,32 +6,32 @@ serve web --replicas 3 --network app --route http://shop.test=8080 --publish pub
 create client --network app --constraint node.hostname==n2 web:1
 runs client 1
 
-# shares EXPECTED: the releases that answer twenty requests, by each of the three ways.
+# shares EXPECTED: the releases that answer sixty requests, by each of the three ways. That is a multiple of each cycle of weights.
 shares() {
-    eventually prints "$1" tally 1 'http://shop.test/[1-20]'
-    eventually prints "$1" tally 1 'http://shop.test:8080/[1-20]' --header 'Connection: close'
-    eventually prints "$1" eval "inside client sh -c 'for _ in \$(seq 20); do wget -q -O - http://web:8080/; done' | cut -c 1 | sort | uniq --count | xargs"
+    eventually prints "$1" tally 1 'http://shop.test/[1-60]'
+    eventually prints "$1" tally 1 'http://shop.test:8080/[1-60]' --header 'Connection: close'
+    eventually prints "$1" eval "inside client sh -c 'for _ in \$(seq 60); do wget -q -O - http://web:8080/; done' | cut -c 1 | sort | uniq --count | xargs"
 }
 
-shares '20 1'
+shares '60 1'
 netctl canary start web --env-add RELEASE=2 --share 10% >&2
-shares '18 1 2 2'
+shares '54 1 6 2'
 prints 3 eval 'inside client nslookup -type=a tasks.web. | grep --count ^Name'
 prints '*web.canary-1*' netctl service ps web
 prints '3/3' docker service ls --filter name=web --format '{{.Replicas}}'
 netctl canary update web --share 50% --replicas 2 >&2
-shares '10 1 10 2'
+shares '30 1 30 2'
 netctl canary update web --share 0% >&2
-shares '20 1'
+shares '60 1'
 netctl canary update web --share 100% >&2
 netctl canary promote web >&2
 eventually prints '' netctl canary ls --quiet
-shares '20 2'
+shares '60 2'
 
 spec=$(service web '{{json .Spec}} {{json .PreviousSpec}}')
 netctl canary start web --env-add RELEASE=3 --env-add STATUS=500 --share 50% --max-errors 2% >&2
 eventually prints '*aborted*requests in a minute have failed*' eval 'get "http://shop.test/[1-20]" >/dev/null; netctl canary ls --no-trunc'
-shares '20 2'
+shares '60 2'
 refuses 'has been aborted' netctl canary promote web
 netctl canary start web --env-add RELEASE=4 >&2
 netctl exec web.canary-1 pkill -f server.py >&2 || true
