@@ -9,6 +9,8 @@ use simulation::foreign::{TARGETS, Target};
 
 #[path = "../fuzz/src/archives.rs"]
 mod archives;
+#[path = "../fuzz/src/routes.rs"]
+mod routes;
 #[path = "../fuzz/src/stacks.rs"]
 mod stacks;
 
@@ -23,6 +25,7 @@ fn targets() -> impl Iterator<Item = (&'static str, Target)> {
     TARGETS
         .into_iter()
         .chain(archives::TARGETS)
+        .chain(routes::TARGETS)
         .chain(stacks::TARGETS)
 }
 

@@ -175,9 +175,11 @@ pub fn follow_routes(draft: &mut Draft) {
         if missing.remove(&certificate.name) {
             continue;
         }
-        if expiry(certificate).is_none_or(|end| end <= now) {
+        if removal_time(certificate).is_none_or(|end| end <= now) {
             draft.remove::<Certificate>(certificate.id);
-        } else if certificate.renewal.failure.is_some() || certificate.renewal.order.is_some() {
+        } else if certificate.issued.is_some()
+            && (certificate.renewal.failure.is_some() || certificate.renewal.order.is_some())
+        {
             draft.change(certificate.id, |unused: &mut Certificate| {
                 (unused.renewal.failure, unused.renewal.order) = (None, None);
             });
@@ -199,6 +201,13 @@ pub fn follow_routes(draft: &mut Draft) {
             },
         });
     }
+}
+
+/// The time until which the record of a host without a route stays. A route that returns must not skip the pause after a failure.
+fn removal_time(certificate: &Certificate) -> Option<Time> {
+    let renewal = &certificate.renewal;
+    let pause = renewal.failure.as_ref().map(|_| renewal.next_attempt);
+    expiry(certificate).max(pause)
 }
 
 /// The time of the next order of a wanted certificate from the CA with this directory. It may be in the past.
@@ -255,7 +264,9 @@ pub fn plan(state: &State, running: &[Work], now: Time) -> Plan {
             start.push(*work);
         }
     }
-    let removals = unused.iter().filter_map(|certificate| expiry(certificate));
+    let removals = unused
+        .iter()
+        .filter_map(|certificate| removal_time(certificate));
     let all = times.keys().map(|(time, _)| *time).chain(removals);
     let wake = all.filter(|time| *time > now).min();
     Plan { start, wake }

@@ -112,6 +112,16 @@ fn essentials(spec: &TaskSpec, has_run: bool) -> TaskSpec {
     spec
 }
 
+/// Whether two specs differ only as the clients' spellings of one file do. Docker's clients add the platforms of the image.
+pub(crate) fn are_alike(one: &TaskSpec, other: &TaskSpec) -> bool {
+    let stated = |spec| {
+        let mut spec = essentials(spec, true);
+        spec.placement.platforms.clear();
+        spec
+    };
+    stated(one) == stated(other)
+}
+
 /// Whether an update is forced, or gives running tasks another process.
 #[must_use]
 pub fn restarts_process(is: &TaskSpec, wanted: &TaskSpec) -> bool {

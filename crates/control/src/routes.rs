@@ -8,17 +8,23 @@ use model::spec::ServiceSpec;
 use crate::object::Service;
 use crate::state::{Key, State};
 
-/// A route of the spec that another service has, with that service.
-pub(crate) fn taken<'a>(state: &'a State, spec: &ServiceSpec) -> Option<(Route, &'a Arc<Service>)> {
-    spec.routes().into_iter().find_map(|route| {
-        let has_it = |other: &&Arc<Service>| {
-            other.spec.name != spec.name
-                && (other.spec.routes().iter()).any(|own| own.place() == route.place())
-        };
+/// The routes of the spec that other services have, each with that service.
+pub(crate) fn taken<'a>(
+    state: &'a State,
+    spec: &ServiceSpec,
+) -> impl Iterator<Item = (Route, &'a Arc<Service>)> {
+    spec.routes().into_iter().filter_map(move |route| {
+        let is_owner =
+            |other: &&Arc<Service>| other.spec.name != spec.name && has(&other.spec, &route);
         let key = Key::Route(&route.host, &route.path);
-        let owner = state.candidates::<Service>(key).find(has_it)?;
+        let owner = state.candidates::<Service>(key).find(is_owner)?;
         Some((route, owner))
     })
+}
+
+/// Whether a spec has a route with the host and the path of this one.
+pub(crate) fn has(spec: &ServiceSpec, route: &Route) -> bool {
+    spec.routes().iter().any(|own| own.place() == route.place())
 }
 
 /// Whether the `new` spec lacks a route of the `old` one, or some of its clients.

@@ -8,11 +8,12 @@ use http::header::{CONNECTION, HOST, TE, TRANSFER_ENCODING, UPGRADE};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderValue, Request, Uri, Version};
 use hyper::body::Body as _;
+use proxy::spelling;
 
+use crate::headers;
 use crate::refusal::Refusal;
 use crate::shard::{Shard, Target};
 use crate::upload::Upload;
-use crate::{headers, spelling};
 
 pub(crate) struct Call {
     /// `HOST[:PORT]`, as the client wrote it.

@@ -13,6 +13,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Version, request}
 use hyper::body::{Body as _, Incoming};
 use hyper::upgrade::OnUpgrade;
 use model::route::HTTPS_PORT;
+use proxy::spelling;
 
 use crate::activity::{Activity, Exchange};
 use crate::call::Call;
@@ -20,10 +21,10 @@ use crate::certificates::Identity;
 use crate::dispatch::Dispatch;
 use crate::download::Download;
 use crate::headers::{self, Client};
+use crate::limits;
 use crate::refusal::Refusal;
 use crate::shard::{Shard, Target};
 use crate::upload::Upload;
-use crate::{limits, spelling};
 
 const CHALLENGES: &str = "/.well-known/acme-challenge/";
 

@@ -1,10 +1,12 @@
-//! The protocol between netd and `netd-proxy`.
+//! The protocol between netd and `netd-proxy`, and the [`spelling`] of requests, which a fuzzer tests.
 //!
 //! The proxy inherits three listening sockets: [`HTTP_FD`], [`HTTPS_FD`] and [`CONTROL_FD`]. netd connects to the last one, and sends
 //! [`Request`]s. The proxy answers each with one [`Answer`], in order. A new connection replaces the one before, and the proxy keeps
 //! its tables without any. Each message is a line of JSON.
 //!
 //! A proxy outlives an upgrade of netd. So later releases only add fields with defaults, or raise [`VERSION`].
+
+pub mod spelling;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -44,7 +44,6 @@ mod refusal;
 mod router;
 mod shard;
 mod socket;
-mod spelling;
 mod upload;
 mod worker;
 

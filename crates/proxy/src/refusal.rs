@@ -1,6 +1,7 @@
 //! The reasons for which the proxy answers a request itself.
 
 use http::StatusCode;
+use proxy::spelling::BadSpelling;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
@@ -51,6 +52,15 @@ impl Refusal {
                 Code::SERVICE_UNAVAILABLE,
                 "the proxy has too many requests\n",
             ),
+        }
+    }
+}
+
+impl From<BadSpelling> for Refusal {
+    fn from(bad: BadSpelling) -> Self {
+        match bad {
+            BadSpelling::Host => Self::BadHost,
+            BadSpelling::Path => Self::BadPath,
         }
     }
 }

@@ -2,11 +2,19 @@
 
 use std::borrow::Cow;
 
-use crate::refusal::Refusal;
+/// A host or a path that no route may match.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BadSpelling {
+    Host,
+    Path,
+}
 
 /// The name in `HOST[:PORT]`, in lower case and without a final dot.
-pub(crate) fn host(authority: &[u8]) -> Result<Cow<'_, str>, Refusal> {
-    let text = str::from_utf8(authority).map_err(|_| Refusal::BadHost)?;
+///
+/// # Errors
+/// When it is no name or address.
+pub fn host(authority: &[u8]) -> Result<Cow<'_, str>, BadSpelling> {
+    let text = str::from_utf8(authority).map_err(|_| BadSpelling::Host)?;
     let name = match text.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => text,
@@ -20,7 +28,7 @@ pub(crate) fn host(authority: &[u8]) -> Result<Cow<'_, str>, Refusal> {
         None => !name.is_empty() && name.bytes().all(is_unreserved),
     };
     if !is_valid {
-        Err(Refusal::BadHost)
+        Err(BadSpelling::Host)
     } else if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
         Ok(name.to_ascii_lowercase().into())
     } else {
@@ -29,10 +37,13 @@ pub(crate) fn host(authority: &[u8]) -> Result<Cow<'_, str>, Refusal> {
 }
 
 /// The path without repeated slashes, and with its unreserved characters decoded.
-pub(crate) fn path(text: &str) -> Result<Cow<'_, [u8]>, Refusal> {
+///
+/// # Errors
+/// When it is relative, or has a dot segment in any spelling.
+pub fn path(text: &str) -> Result<Cow<'_, [u8]>, BadSpelling> {
     let bytes = text.as_bytes();
     if !text.starts_with('/') {
-        return Err(Refusal::BadPath);
+        return Err(BadSpelling::Path);
     }
     let is_unusual = |pair: &[u8]| matches!(pair, [_, b'%' | b'\\'] | [b'/', b'/' | b'.']);
     if !bytes.windows(2).any(is_unusual) {
@@ -47,7 +58,7 @@ pub(crate) fn path(text: &str) -> Result<Cow<'_, [u8]>, Refusal> {
             [b'.'] | [b'.', b'.'] | [b'.', b';', ..] | [b'.', b'.', b';', ..]
         )
     }) {
-        return Err(Refusal::BadPath);
+        return Err(BadSpelling::Path);
     }
     let mut normal = decode(bytes, is_unreserved);
     normal.dedup_by(|next, previous| (*previous, *next) == (b'/', b'/'));
@@ -136,7 +147,7 @@ mod tests {
             "/a%5c..",
             "/a/..;x/b",
         ] {
-            assert_eq!(path(text), Err(Refusal::BadPath), "{text}");
+            assert_eq!(path(text), Err(BadSpelling::Path), "{text}");
         }
     }
 

@@ -9,6 +9,7 @@ use libfuzzer_sys::fuzz_target;
 use simulation::foreign::{TARGETS, Target};
 
 mod archives;
+mod routes;
 mod stacks;
 
 fuzz_target!(|bytes: &[u8]| {
@@ -18,6 +19,7 @@ fuzz_target!(|bytes: &[u8]| {
         let mut all = TARGETS
             .iter()
             .chain(&archives::TARGETS)
+            .chain(&routes::TARGETS)
             .chain(&stacks::TARGETS);
         let found = all.find(|(name, _)| *name == wanted);
         found.expect("NETD_FUZZ_TARGET names a target").1

@@ -195,9 +195,10 @@ fn postpone(renewal: &mut Renewal, failure: &Failure, now: Time, is_young: bool)
     };
     let demanded = failure.retry_after.min(LONGEST_DEMAND);
     renewal.next_attempt = now.after(pause.min(LONGEST_PAUSE).max(demanded));
-    if failure.kind != FailureKind::Transient || count >= MAX_RESUMPTIONS {
-        renewal.order = None;
-    }
+    renewal.order.take_if(|order| {
+        order.failures += 1;
+        failure.kind != FailureKind::Transient || order.failures >= MAX_RESUMPTIONS
+    });
     // The text is the CA's, and may quote any server.
     let letters = failure.text.chars().take(MAX_ERROR);
     let error = letters

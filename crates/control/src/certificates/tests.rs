@@ -165,8 +165,18 @@ fn an_order_outlasts_only_a_transient_failure() {
         let order = AcmeOrder {
             url: "https://ca.test/1".to_owned(),
             key: String::new(),
+            failures: 0,
         };
         note(&mut world, |draft, begun| {
+            // The failures of earlier orders do not count against this one.
+            for _ in 0..5 {
+                note_failure(
+                    draft,
+                    begun,
+                    Work::Order(id),
+                    &failure(FailureKind::Refused, MINUTE),
+                );
+            }
             assert!(note_order(draft, begun, id, &order));
             note_failure(draft, begun, Work::Order(id), &failure(kind, MINUTE));
         });
@@ -222,4 +232,29 @@ fn without_its_service_the_proxy_orders_nothing_and_certificates_stay_until_they
     world.wait(90 * DAY);
     world.decide(follow_routes);
     assert_eq!(automatic(&world.state).count(), 0);
+}
+
+#[test]
+fn a_route_that_returns_does_not_skip_the_pause_after_a_failure() {
+    let (mut world, id) = cluster("a.test=80");
+    note(&mut world, |draft, begun| {
+        note_failure(
+            draft,
+            begun,
+            Work::Order(id),
+            &failure(FailureKind::Refused, DAY / 24),
+        );
+    });
+    let routed = world
+        .state
+        .candidates::<Service>(Key::Routed)
+        .next()
+        .unwrap()
+        .id;
+    world.decide(|draft| draft.remove::<Service>(routed));
+    for expected in [true, false] {
+        world.decide(follow_routes);
+        assert_eq!(world.state.get::<Certificate>(id).is_some(), expected);
+        world.wait(DAY);
+    }
 }

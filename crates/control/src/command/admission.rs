@@ -147,6 +147,7 @@ pub fn admit<'a, R: Into<Request<'a>>>(
     next.change(id, |service: &mut Service| {
         service.ties.clone_from(&proposal.ties)
     });
+    routes::hand_over(&mut next, &proposal.spec, request.verb.files());
     adopt_volumes(&mut next, id, &request.observed.copies)?;
     firewall::apply_stated(&mut next, &proposal.firewall)?;
     if proposal.is_of_takeover {

@@ -8,6 +8,7 @@ use super::{Admitted, CanaryRefusal, CommandError, Verb, admit};
 use crate::canary;
 use crate::draft::Draft;
 use crate::object::{Canary, CanarySettings, CanaryState, Service, Task, TaskState, UpdateState};
+use crate::replacement::are_alike;
 use crate::time::Time;
 
 const MAX_REPLICAS: u64 = 100;
@@ -83,11 +84,15 @@ pub fn promote_canary(draft: &mut Draft, id: Id) -> Result<Admitted, CommandErro
 /// Removes a canary with its record.
 ///
 /// # Errors
-/// When there is none.
+/// When there is none, or the service has its spec by now.
 pub fn abort_canary(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
     let service = draft.existing::<Service>(id)?;
-    if service.canary.is_none() {
-        return Err(CanaryRefusal::Missing(service.spec.name.clone()).into());
+    let name = service.spec.name.clone();
+    let Some(canary) = &service.canary else {
+        return Err(CanaryRefusal::Missing(name).into());
+    };
+    if canary.state == CanaryState::Closing && are_alike(&canary.task, &service.spec.task) {
+        return Err(CanaryRefusal::Promoted(name).into());
     }
     draft.change(id, |service: &mut Service| service.canary = None);
     Ok(())
@@ -161,7 +166,7 @@ fn changed_task(present: &ServiceSpec, next: &ServiceSpec) -> Result<TaskSpec, C
     if rest != *present || own.ne(other) {
         return Err(CanaryRefusal::OutsideTask(present.name.clone()));
     }
-    if next.task == present.task {
+    if are_alike(&next.task, &present.task) {
         return Err(CanaryRefusal::Unchanged(present.name.clone()));
     }
     Ok(next.task.clone())

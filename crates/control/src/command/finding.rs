@@ -66,7 +66,7 @@ codes! {
         "Copy the files, and use `--force-data`. For a new service, state the node by a constraint.";
     RouteTaken "route-taken" Refusal
         "Another service has a route with the same host and path."
-        "First remove the route from that service.";
+        "First remove the route from that service. Within a stack, `netctl stack deploy` moves routes.";
     SecondWriter "second-writer" Refusal
         "The service would write an owned volume beside a service that is not in the same stack."
         "Set the label `netd.writers=many`.";

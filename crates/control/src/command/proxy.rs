@@ -10,8 +10,9 @@ use super::admission::{Observed, Request, Verb, admit};
 use super::service::remove_service;
 use super::{CommandError, ProxyRefusal};
 use crate::certificates::{forget_account, proxy_service};
+use crate::constraint::meets;
 use crate::draft::Draft;
-use crate::object::{AcmeSettings, Certificate, Meta, Proxy};
+use crate::object::{AcmeSettings, Certificate, Meta, Node, Proxy};
 use crate::state::State;
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
@@ -151,7 +152,7 @@ pub fn create_proxy(
         return Err(ProxyRefusal::Exists.into());
     }
     let (acme, spec) = (change.acme(None)?, change.applied_to(proxy_spec()));
-    check_ports(&spec)?;
+    check_spec(draft, &spec)?;
     let mut warnings = Vec::from_iter(plain_hop(draft));
     warnings.extend(acme.as_ref().and_then(|_| closed_port(&spec)));
     if acme.is_none() {
@@ -185,7 +186,7 @@ pub fn update_proxy(
     let spec = change.applied_to(service.spec.clone());
     let mut warnings = Vec::from_iter(acme.as_ref().and_then(|_| closed_port(&spec)));
     if spec != service.spec {
-        check_ports(&spec)?;
+        check_spec(draft, &spec)?;
         let (id, version) = (service.id, service.meta.version);
         let request = Request {
             observed,
@@ -213,13 +214,19 @@ pub fn remove_proxy(draft: &mut Draft) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn check_ports(spec: &ServiceSpec) -> Result<(), ProxyRefusal> {
+fn check_spec(state: &State, spec: &ServiceSpec) -> Result<(), ProxyRefusal> {
     let is_served = |port: &PublishSpec| {
         port.protocol == Protocol::Tcp && [HTTP_PORT, HTTPS_PORT].contains(&port.target.get())
     };
     let ports = &spec.endpoint.ports;
     if ports.is_empty() || !ports.iter().all(is_served) {
         return Err(ProxyRefusal::Target);
+    }
+    if !state
+        .all::<Node>()
+        .any(|node| meets(node, &spec.task.placement.constraints))
+    {
+        return Err(ProxyRefusal::NoNode);
     }
     Ok(())
 }
@@ -276,7 +283,11 @@ mod tests {
         let spec = proxy_spec();
         assert!(spec.check().is_ok() && spec.runs_proxy(&spec.task));
         assert_eq!(spec.task.process.capabilities.limit(), Some(0));
-        assert_eq!((check_ports(&spec), closed_port(&spec)), (Ok(()), None));
+        assert_eq!(closed_port(&spec), None);
+        for (nodes, expected) in [(1, Ok(())), (0, Err(ProxyRefusal::NoNode))] {
+            let world = crate::testing::World::with_nodes(nodes);
+            assert_eq!(check_spec(&world.state, &spec), expected);
+        }
     }
 
     #[test]

@@ -22,6 +22,7 @@ use crate::object::{
     Config, LeftTies, Network, RemovedService, Secret, Service, Stored, UnnamedVolumes, Update,
     UpdateState, Volume,
 };
+use crate::replacement::are_alike;
 use crate::restrictions::ports;
 use crate::volumes::claim::{is_single, mounts};
 use crate::volumes::{ties, unnamed};
@@ -176,7 +177,7 @@ fn release(
 
 /// Returns the replaced spec.
 fn set_spec(service: &mut Service, spec: ServiceSpec) -> ServiceSpec {
-    if spec.task != service.spec.task {
+    if service.canary.is_some() && !are_alike(&spec.task, &service.spec.task) {
         crate::canary::close(service);
     }
     service.has_audit_gap = service.has_audit_gap

@@ -94,6 +94,8 @@ pub struct AcmeOrder {
     pub url: String,
     /// The private key of the future certificate, in PEM.
     pub key: String,
+    /// The attempts to finish it that have failed.
+    pub failures: u32,
 }
 
 /// Failed attempts in a row.

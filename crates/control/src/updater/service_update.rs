@@ -172,7 +172,7 @@ impl<'a> ServiceUpdate<'a> {
         let kept = restrictions::keep(self.draft, Some(self.service), &mut earlier);
         let is_stranded = crate::volumes::ties::holding(&self.service.ties, &earlier)
             .any(|(_, tie)| tie.is_excluded(self.draft, &earlier));
-        let has_lost_route = crate::routes::taken(self.draft, &earlier).is_some();
+        let has_lost_route = crate::routes::taken(self.draft, &earlier).next().is_some();
         (!is_stranded && !has_lost_route && (kept.is_empty() || earlier.check().is_ok()))
             .then_some(earlier)
     }

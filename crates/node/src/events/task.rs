@@ -83,6 +83,9 @@ fn dismissal(state: &State, service: &Service, task: &Task) -> (String, bool) {
         }
         Some(it) if it.spec.availability == Availability::Drain => "its node is drained",
         Some(_) if !task.status.error.is_empty() => &task.status.error,
+        Some(_) if task.slot.is_canary() && task.desired == TaskState::Remove => {
+            "its canary has ended, or is scaled down"
+        }
         Some(_) if task.desired == TaskState::Remove => "its service is scaled down",
         Some(_) if control::is_outdated(state, service, task) => "its service is updated",
         Some(_) => return ("is stopped".to_owned(), false),

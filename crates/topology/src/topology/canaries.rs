@@ -15,9 +15,11 @@ impl Topology {
         name: &ServiceName,
         service: &'a Service,
     ) -> impl Iterator<Item = (&'a ServiceEndpoint, u16)> + use<'a> {
+        // The tasks of dead nodes have a weight only while the service has no others.
+        let takes = |state| matches!(state, BackendState::Ready | BackendState::Unreachable);
         let ready = |of_canary: bool| {
             let endpoints = service.endpoints.iter();
-            let ready = endpoints.filter(|any| any.state == BackendState::Ready && any.weight > 0);
+            let ready = endpoints.filter(|any| takes(any.state) && any.weight > 0);
             ready
                 .filter(|any| is_canary(&any.endpoint) == of_canary)
                 .count() as u64

@@ -48,7 +48,9 @@ eventually prints "token.$thumbprint" outside curl -fsS --noproxy '*' --max-time
 update shop --label-add netd.http=shop.test=80
 eventually prints shop serves shop.test root.pem
 refuses 'would be ordered again' netctl certificate rm shop.test
-eventually prints '' state held.test
+# The record of the failure would delay the next order. It goes by itself after its pause.
+netctl certificate rm held.test >&2 || true
+prints '' state held.test
 
 # This relay holds the validation until the leader is dead. The next leader finishes the same order.
 outside python3 -c '
@@ -78,7 +80,7 @@ eventually netctl proxy inspect
 
 # An added certificate wins, and the ordered one returns after it.
 self_signed own DNS:shop.test
-refuses 'belongs to no' netctl certificate add own --cert own.pem --key pebble.key
+refuses 'does not match' netctl certificate add own --cert own.pem --key pebble.key
 openssl ec -in own.key 2>/dev/null | cat - own.pem | sed 's/$/\r/' >both.pem
 netctl certificate add own --cert both.pem >/dev/null
 eventually prints shop serves shop.test own.pem

@@ -4,6 +4,7 @@ netctl network create app >/dev/null
 serve web --replicas 2 --network app --constraint 'node.hostname!=n1' --route http://shop.test=8080 2>created.out
 grep -q 'the cluster has no proxy' created.out
 netctl proxy create >&2
+refuses 'no node meets' netctl proxy update --constraint node.labels.edge==true
 serve api --constraint node.hostname==n3 --route http://shop.test/api=8080 --route secure.test=8080
 refuses '[route-taken]' serve other --route http://shop.test/api=80
 

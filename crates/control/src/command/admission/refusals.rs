@@ -33,7 +33,11 @@ pub(super) fn before_change(
     let mut refusals = Vec::from_iter(found.cloned());
     refusals.extend(unfinished_upgrade(state, &proposal.spec));
     refusals.extend(super::shared_network::refusal(state, &proposal.spec));
-    refusals.extend(super::routes::taken(state, &proposal.spec));
+    refusals.extend(super::routes::taken(
+        state,
+        &proposal.spec,
+        request.verb.files(),
+    ));
     refusals.extend(forked_data(state, proposal));
     refusals.extend(tied_elsewhere(state, proposal));
     refusals.extend(second_writers(state, proposal, &request.verb));

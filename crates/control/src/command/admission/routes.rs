@@ -6,11 +6,54 @@ use model::spec::policy::{ANY, FROM};
 
 use super::proposal::Proposal;
 use crate::command::finding::{Code, Finding};
-use crate::object::Service;
+use crate::draft::Draft;
+use crate::object::{Service, stack_of};
+use crate::routes;
 use crate::state::State;
 
-pub(super) fn taken(state: &State, spec: &ServiceSpec) -> Option<Finding> {
-    let (route, owner) = crate::routes::taken(state, spec)?;
+/// Takes the routes of a spec from the other services of its stack, if the stack's `files` no longer give them those.
+pub(super) fn hand_over(draft: &mut Draft, spec: &ServiceSpec, files: Option<&[ServiceSpec]>) {
+    let taken =
+        routes::taken(draft, spec).filter(|(route, owner)| yields(owner, route, spec, files));
+    for (route, owner) in Vec::from_iter(taken.map(|(route, owner)| (route, owner.id))) {
+        draft.change(owner, |owner: &mut Service| {
+            let kept = owner
+                .spec
+                .routes()
+                .into_iter()
+                .filter(|own| own.place() != route.place());
+            let (kept, labels) = (
+                Vec::from_iter(kept.map(|own| own.to_string())),
+                &mut owner.spec.labels,
+            );
+            labels.remove(ServiceSpec::HTTP);
+            labels.extend(
+                (!kept.is_empty()).then(|| (ServiceSpec::HTTP.to_owned(), kept.join(", "))),
+            );
+        });
+    }
+}
+
+fn yields(
+    owner: &Service,
+    route: &Route,
+    spec: &ServiceSpec,
+    files: Option<&[ServiceSpec]>,
+) -> bool {
+    let stack = stack_of(&spec.labels);
+    let keeps = |listed: &ServiceSpec| listed.name == owner.spec.name && routes::has(listed, route);
+    stack.is_some()
+        && stack_of(&owner.spec.labels) == stack
+        && files.is_some_and(|files| !files.iter().any(keeps))
+}
+
+pub(super) fn taken(
+    state: &State,
+    spec: &ServiceSpec,
+    files: Option<&[ServiceSpec]>,
+) -> Option<Finding> {
+    let (route, owner) =
+        routes::taken(state, spec).find(|(route, owner)| !yields(owner, route, spec, files))?;
     let owner = &owner.spec.name;
     Some(Code::RouteTaken.with(format!(
         "service {owner} has the route {} already: give {} another host or path, or first remove the route from {owner}",
@@ -34,7 +77,7 @@ pub(super) fn open(proposal: &Proposal) -> Option<Finding> {
     let earlier = present.map(ServiceSpec::routes).unwrap_or_default();
     let is_new_way = |route: &Route| {
         let was_open = earlier.iter().any(|earlier| earlier.port == route.port);
-        let is_restricted = crate::routes::has_restricted_port(spec, route);
+        let is_restricted = routes::has_restricted_port(spec, route);
         has_policy && !(had_policy && was_open) || is_restricted && !was_open
     };
     let route = spec.routes().into_iter().find(is_new_way)?;

@@ -20,6 +20,10 @@ pub enum CanaryRefusal {
     )]
     Closing(ServiceName),
     #[error(
+        "all tasks of {0} are getting the release of its canary: to stop that, run `netctl service rollback {0}`"
+    )]
+    Promoted(ServiceName),
+    #[error(
         "the canary of {0} has been aborted: {1}; start another one with `netctl canary start {0}`"
     )]
     Aborted(ServiceName, String),

@@ -18,6 +18,10 @@ pub enum ProxyRefusal {
     )]
     Target,
     #[error(
+        "no node meets the constraints, so no site would answer: first label a node with `netctl node update --label-add`"
+    )]
+    NoNode,
+    #[error(
         "the CA has to be letsencrypt, letsencrypt-staging, none, or the https:// URL of an ACME directory"
     )]
     Directory,

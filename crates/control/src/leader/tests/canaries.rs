@@ -123,6 +123,13 @@ fn a_canary_is_extra_tasks_and_its_abort_changes_nothing_else() {
 fn a_promoted_canary_serves_until_the_update_has_ended() {
     let (mut lab, web) = Lab::with_canary(spec("web", 2), SETTINGS);
     lab.command(|draft| command::promote_canary(draft, web).unwrap());
+    let refusal = lab.command(|draft| command::abort_canary(draft, web));
+    assert!(
+        refusal
+            .unwrap_err()
+            .to_string()
+            .contains("service rollback web")
+    );
     for _ in 0..600 {
         lab.step();
         if lab.canary_state(web) == Some(CanaryState::Closing) {
@@ -347,4 +354,15 @@ fn a_scale_to_zero_leaves_no_canary_with_all_the_traffic() {
     lab.command(|draft| command::admit(draft, scale).unwrap());
     lab.decide();
     assert_eq!(lab.releases(web), "");
+}
+
+#[test]
+fn the_same_spec_from_another_client_leaves_the_canary_open() {
+    let (mut lab, web) = Lab::with_canary(spec("web", 1), SETTINGS);
+    let service = lab.stored(web);
+    let (mut spec, version) = (service.spec.clone(), service.meta.version);
+    spec.task.placement.platforms = vec![node(1).description.platform];
+    lab.command(|draft| command::update_service(draft, web, version, spec).unwrap());
+    lab.pass(SECOND);
+    assert_eq!(lab.canary_state(web), Some(CanaryState::Open));
 }

@@ -85,6 +85,7 @@ impl Conversation<'_> {
                 let stored = AcmeOrder {
                     url: order.url().to_owned(),
                     key: KeyPair::generate().map_err(other)?.serialize_pem(),
+                    failures: 0,
                 };
                 let storing =
                     self.record(|draft| certificates::note_order(draft, self.state, id, &stored));

@@ -36,7 +36,7 @@ pub(super) enum BadFile {
         "the private key is not one of RSA with 2,048 to 4,096 bits, ECDSA with P-256 or P-384, or Ed25519"
     )]
     Algorithm,
-    #[error("the private key belongs to no X.509 v3 certificate in the file")]
+    #[error("the key does not match any X.509 v3 certificate in the file")]
     Mismatch,
     #[error(
         "the certificate has no DNS name among its subject alternative names, and clients ignore its common name"
@@ -212,7 +212,7 @@ mod tests {
             (("a".repeat(MAX_FILE + 1), key), "128 KiB"),
             ((own.clone(), own.clone()), "no private key"),
             ((own.clone(), encrypted), "is encrypted"),
-            ((own, pair(&["a.test"], (2020, 2040)).1), "belongs to no"),
+            ((own, pair(&["a.test"], (2020, 2040)).1), "does not match"),
             (pair(&["192.0.2.1"], (2020, 2040)), "no DNS name"),
             (pair(&["a.test"], (2020, 2021)), "expired at 2021-01-01"),
             (pair(&["a.test"], (2039, 2040)), "not valid before 2039"),

@@ -38,6 +38,7 @@ fn web() -> ServiceName {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "any instant will do")]
 fn a_canary_gets_its_share_at_vips_and_ports_and_yields_to_the_last_backends() {
     let slots = ["1", "2", "canary-1"];
     for (share, dead, expected) in [
@@ -46,6 +47,7 @@ fn a_canary_gets_its_share_at_vips_and_ports_and_yields_to_the_last_backends() {
         (0, 0, [1, 1, 0]),
         (10, 1, [0, 90, 10]),
         (10, 2, [0, 0, 1]),
+        (10, 3, [90, 90, 20]),
         (0, 2, [1, 1, 0]),
     ] {
         let (mut tables, now) = (cluster(&slots, share, |_| {}), Instant::now());

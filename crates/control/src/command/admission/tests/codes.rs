@@ -342,3 +342,28 @@ fn a_rollback_brings_no_route_back_around_a_new_restriction() {
         assert_eq!(world.service(id).spec.has_routes(), expected);
     }
 }
+
+#[test]
+fn a_deploy_moves_routes_only_between_the_services_of_its_stack() {
+    let member = |name, routes| in_stack(routed(name, routes));
+    let deploy = |files| Verb::Deploy {
+        spec: member("green", "a.test=80"),
+        files,
+        reruns: false,
+    };
+    let twice = [member("green", "a.test=80"), member("blue", "a.test=80")];
+    let swapped = [member("green", "a.test=80"), member("blue", "b.test=80")];
+    for files in [&swapped[..], &swapped[..1]] {
+        let mut world = cluster();
+        let blue = world.run(member("blue", "a.test=80, c.test=81"));
+        assert_eq!(world.codes(deploy(&twice)), [Code::RouteTaken]);
+        world.admit(deploy(files));
+        assert_eq!(
+            world.service(blue).spec.labels[ServiceSpec::HTTP],
+            "c.test=81"
+        );
+    }
+    let mut world = cluster();
+    world.run(routed("blue", "a.test=80"));
+    assert_eq!(world.codes(deploy(&swapped)), [Code::RouteTaken]);
+}
