@@ -1,4 +1,4 @@
-//! What a client's connection is doing, and so which time limit holds for it.
+//! The activity of a client's connection, which decides which time limit holds for it.
 //!
 //! Requests only note times here. The connection's one timer looks at them when it fires, so no request sets a timer.
 

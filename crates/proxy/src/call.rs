@@ -1,4 +1,4 @@
-//! What decides where a request goes. A request that waits asks again after each change of the tables.
+//! The facts that decide where a request goes. A request that waits asks again after each change of the tables.
 
 use std::net::IpAddr;
 use std::rc::Rc;

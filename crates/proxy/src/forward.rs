@@ -28,7 +28,7 @@ use crate::upload::Upload;
 
 const CHALLENGES: &str = "/.well-known/acme-challenge/";
 
-/// What the requests of one connection share.
+/// The state that the requests of one connection share.
 pub(crate) struct Session {
     pub(crate) shard: Rc<Shard>,
     pub(crate) activity: Rc<Activity>,

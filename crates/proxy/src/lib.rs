@@ -6,6 +6,8 @@
 //!
 //! A proxy outlives an upgrade of netd. So later releases only add fields with defaults, or raise [`VERSION`].
 
+#![forbid(unsafe_code)]
+
 pub mod spelling;
 
 use std::collections::BTreeMap;

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 /// The head of a request or of an answer, and its trailers.
 pub(crate) const HEAD_BYTES: u16 = u16::MAX;
-/// What an HTTP/1.1 connection buffers in each direction, and an HTTP/2 stream for sending.
+/// The buffer of an HTTP/1.1 connection in each direction, and of an HTTP/2 stream for sending.
 pub(crate) const BUFFER_BYTES: usize = 128 << 10;
-/// What a peer may send ahead on one HTTP/2 stream.
+/// The bytes that a peer may send ahead on one HTTP/2 stream.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 256 << 10;
-/// What a client may send ahead on all streams of a connection.
+/// The bytes that a client may send ahead on all streams of a connection.
 pub(crate) const CLIENT_WINDOW_BYTES: u32 = 1 << 20;
 /// The token of an ACME challenge.
 pub(crate) const TOKEN_BYTES: usize = 256;

@@ -17,7 +17,7 @@ struct Habit {
 const HABITS: &[Habit] = &[
     Habit {
         phrases: &["whoever", "somebody", "nobody"],
-        limit: 107,
+        limit: 105,
         advice: "name the actor",
     },
     Habit {
@@ -27,7 +27,7 @@ const HABITS: &[Habit] = &[
     },
     Habit {
         phrases: &["octet", "octets"],
-        limit: 137,
+        limit: 135,
         advice: "say byte",
     },
     Habit {

@@ -348,6 +348,7 @@ const LAYERS: &[Layer] = &[
             "netd-gossip",
             "netd-images",
             "netd-model",
+            "netd-proxy",
             "netd-raft",
             "netd-runtime",
             "netd-topology",

@@ -1,4 +1,4 @@
-//! What the proxy makes of HTTP/1.1 requests.
+//! Tests of how the proxy treats HTTP/1.1 requests.
 
 use model::Sources;
 use proxy::Settings;
