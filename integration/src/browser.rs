@@ -1,4 +1,4 @@
-//! Runs the scripts in `crates/ui/web/tools`, which drive Chromium against a lab.
+//! Runs the scripts in `crates/api/ui/web/tools`, which drive Chromium against a lab.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use anyhow::Result;
 use crate::lab::Lab;
 use crate::{binaries, command};
 
-const WEB: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/ui/web");
+const WEB: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/api/ui/web");
 
 /// Whether `cargo xtask setup` has installed Chromium and the library that drives it.
 #[must_use]

@@ -164,7 +164,7 @@ fn cleanup(wanted: &dataplane::Cleanup) -> Result<()> {
             }
             cleaned.removed.push(file.display().to_string());
         }
-        let ended = runtime.block_on(node::clean(wanted))?;
+        let ended = runtime.block_on(workloads::clean(wanted))?;
         cleaned.removed.extend(ended);
     }
     for place in end_holders(wanted, cleaned.problems.is_empty()) {

@@ -28,10 +28,10 @@ use topology::cluster::Mesh;
 use tracing_subscriber::filter::Targets;
 
 pub(crate) use args::{Command, command_line};
+use cluster_node::Managed;
 pub(crate) use given::Given;
-use membership::Managed;
-use node::agent::Gossip;
 pub(crate) use outside::Outside;
+use workloads::agent::Gossip;
 
 /// Validated settings of the daemon. [`settings`] describes the fields that are named after a key.
 #[derive(Clone, Debug)]
@@ -93,8 +93,8 @@ impl Config {
     }
 
     /// The part that a membership needs.
-    pub(crate) fn membership(&self) -> membership::Config {
-        membership::Config {
+    pub(crate) fn membership(&self) -> cluster_node::Config {
+        cluster_node::Config {
             node: self.node.clone(),
             instance: self.instance.clone(),
             socket: self.socket.clone(),
@@ -112,7 +112,7 @@ pub(crate) struct DockerCluster {
     /// With the directory of the certificates.
     pub(crate) remote: Option<(SocketAddr, PathBuf)>,
     /// `docker_cluster_strategy`: which node gets a new container.
-    pub(crate) strategy: server::Strategy,
+    pub(crate) strategy: api_server::Strategy,
 }
 
 /// Source of a node's own topology and of that of the other nodes.

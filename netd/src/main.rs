@@ -25,7 +25,7 @@ fn main() -> ExitCode {
 }
 
 fn run() -> anyhow::Result<()> {
-    if let Some(outcome) = node::build::run_as_runtime() {
+    if let Some(outcome) = workloads::build::run_as_runtime() {
         return Ok(outcome?);
     }
     command::run(config::Command::read(

@@ -42,7 +42,7 @@ pub(crate) async fn run(config: &Config) -> Result<()> {
             state.display()
         );
     }
-    node::containers::stop_unsupervised(state).await;
+    workloads::containers::stop_unsupervised(state).await;
     Ok(())
 }
 

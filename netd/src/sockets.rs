@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use anyhow::{Context as _, Result, bail};
+use api_server::{BindError, Server};
 use rustix::io::Errno;
 use rustix::process::getegid;
-use server::{BindError, Server};
 use tokio::time::sleep;
 use tracing::warn;
 

@@ -10,6 +10,6 @@ mod parse;
 mod watch;
 
 pub(crate) use load::{Loaded, load, unfit};
-pub(crate) use node::agent::FileLine;
 pub(crate) use own::Own;
 pub(crate) use watch::Watch;
+pub(crate) use workloads::agent::FileLine;

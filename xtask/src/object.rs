@@ -13,8 +13,8 @@ use crate::process::{run_cargo, say};
 use crate::setup::Toolchain;
 use crate::workspace::Workspace;
 
-/// The sources of the objects, besides the part of the root manifest that `crates/abi` inherits.
-const SOURCES: &[&str] = &["ebpf", "crates/abi"];
+/// The sources of the objects, besides the part of the root manifest that `crates/core/abi` inherits.
+const SOURCES: &[&str] = &["ebpf", "crates/core/abi"];
 
 /// Path of another object than [`path`], for crates that embed it and tests that load it.
 pub(crate) const VARIABLE: &str = "NETD_EBPF_OBJECT";
@@ -94,7 +94,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         for file in [
             "ebpf/src/main.rs",
-            "crates/abi/src/lib.rs",
+            "crates/core/abi/src/lib.rs",
             "netd/src/main.rs",
         ] {
             write(directory.path(), file, "one");
@@ -124,7 +124,7 @@ mod tests {
             "[workspace.package]\nedition = \"2024\"\n[workspace.dependencies]\na = \"1\"";
         write(directory.path(), "Cargo.toml", manifest);
         assert_eq!(stamp(&workspace, "rustc").unwrap(), first);
-        write(directory.path(), "crates/abi/src/lib.rs", "two");
+        write(directory.path(), "crates/core/abi/src/lib.rs", "two");
         assert_ne!(stamp(&workspace, "rustc").unwrap(), first);
     }
 

@@ -11,7 +11,7 @@ const NOT_SOURCES: &[&str] = &[
     ".git",
     "target",
     "ebpf/target",
-    "crates/ui/web/node_modules",
+    "crates/api/ui/web/node_modules",
 ];
 
 /// A checkout of this repository, or a copy of one.
@@ -57,7 +57,7 @@ impl Workspace {
 
     /// The front end of the web UI, an npm package.
     pub(crate) fn web(&self) -> PathBuf {
-        self.root.join("crates/ui/web")
+        self.root.join("crates/api/ui/web")
     }
 
     /// Every source file, without build output and version control, as sorted paths from the root.

@@ -165,7 +165,7 @@ fn encode(
     {
         all.apply(difference);
     }
-    let part = node::worker::part(&all, |_| TaskState::Running, "simulated");
+    let part = workloads::worker::part(&all, |_| TaskState::Running, "simulated");
 
     let IpAddr::V4(address) = place.address else {
         anyhow::bail!("the underlay is not IPv4");

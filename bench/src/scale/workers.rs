@@ -141,7 +141,7 @@ async fn work(
 ) -> Result<()> {
     let (mut heartbeat, mut repeat) = (
         rpc::heartbeats(HeartbeatPeriod::SHORTEST),
-        interval(node::worker::REPEAT),
+        interval(workloads::worker::REPEAT),
     );
     loop {
         let statuses = tokio::select! {

@@ -7,15 +7,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use dataplane::{CheckInput, NetId, Reader, Status, mac_of, mac_text};
 use model::{NodeName, chain};
-use node::agent::{
-    Answer, Applied, Attached, BackendLoad as Load, Direction, Drop, Flow, FlowState, Interface,
-    Question, Sample, Transfer, Unanswered,
-};
-use node::traffic::Closed;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use topology::Topology;
 use tracing::warn;
+use workloads::agent::{
+    Answer, Applied, Attached, BackendLoad as Load, Direction, Drop, Flow, FlowState, Interface,
+    Question, Sample, Transfer, Unanswered,
+};
+use workloads::traffic::Closed;
 
 use super::denials::{DenialLog, Services, TaskPolicies};
 use super::saved::now_ms;

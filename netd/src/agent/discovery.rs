@@ -4,11 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 
 use anyhow::{Context as _, Result};
+use api_server::ThisNode;
+use api_server::access::{serve_metrics, serve_ui};
+use api_server::discovery::{consul, dns, health};
 use catalog::dns::Zones;
 use docker::TlsServer;
-use server::ThisNode;
-use server::access::{serve_metrics, serve_ui};
-use server::discovery::{consul, dns, health};
 use tokio::net::TcpListener;
 use tracing::info;
 

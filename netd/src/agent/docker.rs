@@ -13,9 +13,9 @@ use tracing::{info, warn};
 
 use crate::config::{Config, DockerCluster};
 use crate::sockets::{self, Sockets};
-use membership::OtherNodes;
-use server::access::{Transport, guard, restrict, serve_nodes, serve_tasks, serve_tokens};
-use server::{Server, Strategy, ThisNode, cluster_router, requires_certificate_roles};
+use api_server::access::{Transport, guard, restrict, serve_nodes, serve_tasks, serve_tokens};
+use api_server::{Server, Strategy, ThisNode, cluster_router, requires_certificate_roles};
+use cluster_node::OtherNodes;
 
 const LISTEN: &str = "listen for Docker's clients";
 

@@ -17,17 +17,17 @@ use super::docker::Listeners;
 use super::node::NodeAgent;
 use super::peers::{LOADS_INTERVAL, Peers};
 use super::{answer, discovery, state_dir, supervisor};
-use node::agent::DesiredState;
-use node::agent::{DrainRequest, Live};
-use server::{Handle, Parts};
+use api_server::{Handle, Parts};
+use workloads::agent::DesiredState;
+use workloads::agent::{DrainRequest, Live};
 
 use crate::config::Config;
 use crate::shutdown;
 use crate::sockets::Sockets;
 use crate::topology_file::Watch;
-use node::containers::Containers;
-use node::events;
-use node::images::Images;
+use workloads::containers::Containers;
+use workloads::events;
+use workloads::images::Images;
 
 /// Questions that may be queued before senders wait.
 const BACKLOG: usize = 64;
@@ -53,7 +53,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     let managed = config.source.managed();
     let managed = managed.map(|it| (config.membership(), it.clone()));
     ShortGrace::recover();
-    let others = membership::OtherNodes::default();
+    let others = cluster_node::OtherNodes::default();
     let (images, containers) = open_stores(&config, &others)?;
     inputs.local = containers.part();
     let local = inputs.local.borrow_and_update().clone();
@@ -65,7 +65,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
     containers.start(agent.states());
     let place = managed.map(|(config, managed)| {
         let stored = (images.clone(), containers.clone());
-        membership::start(
+        cluster_node::start(
             (config, managed),
             stored,
             others.clone(),
@@ -110,7 +110,7 @@ pub(crate) async fn run(config: Config) -> Result<()> {
         accepts_certificates: docker.accepts_certificates(),
         runtime: tokio::runtime::Handle::current(),
     });
-    let this_node = server::ThisNode::new(handle);
+    let this_node = api_server::ThisNode::new(handle);
     docker.serve(this_node.clone(), &others);
     discovery.serve(&this_node);
     start_drivers(&this_node);
@@ -140,12 +140,12 @@ pub(crate) async fn run(config: Config) -> Result<()> {
 }
 
 /// Starts the work that runs beside the agent and the leader.
-fn start_drivers(this_node: &server::ThisNode) {
-    server::remove_interrupted_builds(this_node);
-    tokio::spawn(server::run_alerts(this_node.clone()));
-    tokio::spawn(server::run_backups(this_node.clone()));
-    tokio::spawn(server::run_certificates(this_node.clone()));
-    tokio::spawn(server::run_canaries(this_node.clone()));
+fn start_drivers(this_node: &api_server::ThisNode) {
+    api_server::remove_interrupted_builds(this_node);
+    tokio::spawn(api_server::run_alerts(this_node.clone()));
+    tokio::spawn(api_server::run_backups(this_node.clone()));
+    tokio::spawn(api_server::run_certificates(this_node.clone()));
+    tokio::spawn(api_server::run_canaries(this_node.clone()));
 }
 
 async fn start_peers(config: &Config) -> Result<Option<Peers>> {
@@ -155,7 +155,7 @@ async fn start_peers(config: &Config) -> Result<Option<Peers>> {
     })
 }
 
-fn open_stores(config: &Config, others: &membership::OtherNodes) -> Result<(Images, Containers)> {
+fn open_stores(config: &Config, others: &cluster_node::OtherNodes) -> Result<(Images, Containers)> {
     let images = Images::new(&config.state_dir)
         .with_registries(config.registries.clone())
         .with_peers(Arc::new(others.clone()));
@@ -165,7 +165,7 @@ fn open_stores(config: &Config, others: &membership::OtherNodes) -> Result<(Imag
         images.clone(),
         config.containers(),
     )?;
-    if config.source.is_managed() && membership::is_member(&config.state_dir) {
+    if config.source.is_managed() && cluster_node::is_member(&config.state_dir) {
         containers.expect_managers();
     }
     Ok((images, containers))

@@ -36,12 +36,12 @@ use crate::topology_file::{self, Loaded};
 use dns::server::{Lookup, Names, Observer, Resolved};
 use gossip::floating::Wanted;
 use model::edge::{Edge, Eligible};
-use node::agent::DesiredState;
-use node::agent::DrainError;
-use node::agent::DrainRequest;
-use node::agent::Gossip;
-use node::agent::{Applied, Audit, Load, State};
-use node::proxies::Proxies;
+use workloads::agent::DesiredState;
+use workloads::agent::DrainError;
+use workloads::agent::DrainRequest;
+use workloads::agent::Gossip;
+use workloads::agent::{Applied, Audit, Load, State};
+use workloads::proxies::Proxies;
 
 /// How soon a topology that cannot be on this host yet is tried again.
 const RETRY: Duration = Duration::from_secs(1);

@@ -34,8 +34,8 @@ use self::pending_drain::PendingDrains;
 use self::start::GossipThread;
 use super::drains::Drains;
 use crate::topology_file::{FileLine, Loaded, Own};
-use node::agent::DrainError;
-use node::gateway;
+use workloads::agent::DrainError;
+use workloads::gateway;
 
 /// Interval at which nodes exchange backend loads.
 pub(super) const LOADS_INTERVAL: Duration = Duration::from_secs(1);

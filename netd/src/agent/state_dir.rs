@@ -15,7 +15,7 @@ pub(super) fn prepare(config: &Config) {
     if let Err(error) = make_private(config) {
         warn!(%directory, %error, "cannot close the state directory to other users");
     }
-    if let Err(error) = node::Volumes::new(&config.state_dir).note_earlier_tasks() {
+    if let Err(error) = workloads::Volumes::new(&config.state_dir).note_earlier_tasks() {
         warn!(%directory, %error, "cannot note the volumes of earlier tasks");
     }
     if config.is_instance_implied
@@ -33,7 +33,7 @@ fn make_private(config: &Config) -> io::Result<()> {
     for name in ["containers", "volumes"] {
         fs::create_dir_all(directory.join(name))?;
     }
-    node::Volumes::new(directory).make_private()?;
+    workloads::Volumes::new(directory).make_private()?;
     if fs::metadata(directory)?.permissions().mode() & STICKY != 0 {
         return Err(io::Error::other("it is shared by all users, like /tmp"));
     }

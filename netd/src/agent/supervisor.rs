@@ -5,7 +5,7 @@ use std::time::Duration;
 use sd_notify::NotifyState;
 use tracing::warn;
 
-use node::agent::State;
+use workloads::agent::State;
 
 /// The first pass is done, or a reload is.
 pub(super) fn ready(state: &State) {

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::node::NodeAgent;
 use super::run;
 use crate::config::{Command, Config, command_line};
-use node::agent::State;
+use workloads::agent::State;
 
 const CLUSTER: &str = include_str!("../topology_file/tests/cluster.toml");
 

@@ -104,13 +104,13 @@ fn options(text: &str) -> Option<BTreeMap<String, String>> {
 
 impl Config {
     /// The settings for containers. Their binds of Docker's socket get netd's own, since dockerd may take its path at any time.
-    pub(crate) fn containers(&self) -> node::NodeSettings {
+    pub(crate) fn containers(&self) -> workloads::NodeSettings {
         let whole = self
             .docker_cluster
             .socket
             .as_ref()
             .filter(|it| is_dockers(it));
-        node::NodeSettings {
+        workloads::NodeSettings {
             runtime: self.oci_runtime.clone(),
             log: self.container_log.clone(),
             docker_socket: Some(absolute(whole.unwrap_or(&self.socket))),

@@ -3,11 +3,11 @@
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-use membership::Managed;
+use cluster_node::Managed;
 use model::Port;
 use model::spec::Labels;
-use node::agent::Gossip;
 use swim::{BadDiscovery, BadStore, Discovery};
+use workloads::agent::Gossip;
 
 use super::{Given, Source};
 

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use model::{EndpointName, Failure, Line, NodeName};
-use node::agent::FileLine;
 use rustix::fs::statfs;
 use rustix::io::Errno;
 use topology::{NAMESPACES, Topology, raw};
+use workloads::agent::FileLine;
 
 use super::parse::parse;
 

@@ -3,7 +3,7 @@
 //! ```text
 //! Breaks: the checksum is not updated when an address is rewritten
 //! Test: netd-abi checksum::
-//! diff --git a/crates/abi/src/checksum.rs b/crates/abi/src/checksum.rs
+//! diff --git a/crates/core/abi/src/checksum.rs b/crates/core/abi/src/checksum.rs
 //! …
 //! ```
 //!

@@ -195,8 +195,8 @@ mod tests {
     fn artifact(test: bool) -> Value {
         serde_json::json!({
             "reason": "compiler-artifact",
-            "package_id": "path+file:///w/crates/abi#netd-abi@0.1.0",
-            "manifest_path": "/w/crates/abi/Cargo.toml",
+            "package_id": "path+file:///w/crates/core/abi#netd-abi@0.1.0",
+            "manifest_path": "/w/crates/core/abi/Cargo.toml",
             "target": {"name": "abi", "kind": ["lib"]},
             "profile": {"test": test},
             "executable": "/w/target/debug/deps/abi-1",
@@ -207,7 +207,7 @@ mod tests {
     fn only_test_programs_are_selected() {
         let suite = suite(&artifact(true)).unwrap();
         assert_eq!(suite.label(), "netd-abi abi");
-        assert_eq!(suite.directory, Path::new("/w/crates/abi"));
+        assert_eq!(suite.directory, Path::new("/w/crates/core/abi"));
         assert_eq!(super::suite(&artifact(false)), None);
     }
 

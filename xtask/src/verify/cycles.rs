@@ -13,29 +13,32 @@ use crate::workspace::Workspace;
 
 /// Crate directories with the modules that are still part of a cycle. Entries may only be removed.
 const KNOWN: &[(&str, &str)] = &[
-    ("crates/api", "probe trace"),
+    ("crates/api/api", "probe trace"),
     (
-        "crates/docker",
+        "crates/api/docker",
         "archive build container data events exec image logs network node server service swarm system \
          task usage volume",
     ),
     (
-        "crates/swim",
+        "crates/core/swim",
         "cluster member_table membership message_queue start transport wire",
     ),
     (
-        "crates/raft",
+        "crates/cluster/raft",
         "elections leader leadership log manager poll pre_vote proposals rekey",
     ),
     (
-        "crates/rpc",
+        "crates/cluster/rpc",
         "blobs connection frames join message server session task_logs tunnel",
     ),
     (
-        "crates/runtime",
+        "crates/host/runtime",
         "container executor files health logging running",
     ),
-    ("crates/shim", "container enter exec process supervisor"),
+    (
+        "crates/host/shim",
+        "container enter exec process supervisor",
+    ),
     (
         "ebpf",
         "action answer balance deliver drops encapsulation flows fragments global icmp link \
@@ -45,7 +48,7 @@ const KNOWN: &[(&str, &str)] = &[
 ];
 
 /// A module that is as large as a crate, and is checked like one.
-const COMMANDS: &str = "crates/control/src/command";
+const COMMANDS: &str = "crates/cluster/control/src/command";
 
 /// For each top module, the modules that it imports, with the first file that does.
 type Graph = BTreeMap<String, BTreeMap<String, PathBuf>>;

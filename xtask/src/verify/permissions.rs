@@ -12,20 +12,20 @@ use crate::workspace::Workspace;
 /// The required attribute of crate roots by path prefix; the first match applies.
 const STATED: &[(&str, Option<&str>)] = &[
     ("ebpf", None),
-    ("crates/abi", None),
-    ("crates/dataplane", Some("#![deny(unsafe_code)]")),
+    ("crates/core/abi", None),
+    ("crates/core/dataplane", Some("#![deny(unsafe_code)]")),
     ("", Some("#![forbid(unsafe_code)]")),
 ];
 
 /// Other paths with unsafe code.
 const OPEN: &[&str] = &[
     "ebpf",
-    "crates/dataplane/src/kernel",
+    "crates/core/dataplane/src/kernel",
     "tests/tests/managers/entropy.rs",
 ];
 
 /// The path where only `unsafe impl` is allowed: traits of external crates for our types.
-const IMPLEMENTATIONS: &str = "crates/abi/src";
+const IMPLEMENTATIONS: &str = "crates/core/abi/src";
 
 /// Checks all Rust sources.
 pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
@@ -122,7 +122,7 @@ mod tests {
         assert_eq!(statement(Path::new("netd/src/main.rs"), FORBID), None);
         assert!(statement(Path::new("netd/src/main.rs"), "").is_some());
         assert!(statement(Path::new("integration/src/bin/lab.rs"), "").is_some());
-        assert!(statement(Path::new("crates/dataplane/src/lib.rs"), FORBID).is_some());
+        assert!(statement(Path::new("crates/core/dataplane/src/lib.rs"), FORBID).is_some());
         assert_eq!(statement(Path::new("ebpf/src/main.rs"), ""), None);
         assert_eq!(statement(Path::new("netd/src/config.rs"), ""), None);
     }
@@ -148,14 +148,14 @@ mod tests {
     #[test]
     fn unsafe_impl_is_allowed_in_abi_only() {
         let implementation = concat!("un", "safe impl Pod for X {}");
-        assert!(unsafe_uses(Path::new("crates/abi/src/pod.rs"), implementation).is_empty());
+        assert!(unsafe_uses(Path::new("crates/core/abi/src/pod.rs"), implementation).is_empty());
         assert_eq!(
             unsafe_uses(Path::new("netd/src/main.rs"), implementation).len(),
             1
         );
         let function = concat!("un", "safe fn f() {}");
         assert_eq!(
-            unsafe_uses(Path::new("crates/abi/src/pod.rs"), function).len(),
+            unsafe_uses(Path::new("crates/core/abi/src/pod.rs"), function).len(),
             1
         );
     }

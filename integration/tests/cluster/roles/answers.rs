@@ -38,7 +38,7 @@ const FOR_READ: &str = "spec-volume spec-env spec-log-option spec-health spec-ou
 /// The second is `hidden-config` in base 64.
 const FOR_ADMIN: [&str; 4] = ["hidden-file", "aGlkZGVuLWNvbmZpZw", "SWMTKN", "SWMKEY"];
 
-const DOCKER_CALLS: &str = include_str!("../../../../crates/docker/src/server/calls.txt");
+const DOCKER_CALLS: &str = include_str!("../../../../crates/api/docker/src/server/calls.txt");
 
 macro_rules! routes {
     ($($(#[$doc:meta])* fn $name:ident $([$case:ident: $of:ty = $all:expr])? ($($place:ident $argument:ident: $type:ty),*)

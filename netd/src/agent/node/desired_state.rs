@@ -15,7 +15,7 @@ use super::NodeAgent;
 use crate::agent::peers::Peers;
 use crate::topology_file::FileLine;
 use model::{Failure, chain};
-use node::agent::DesiredState;
+use workloads::agent::DesiredState;
 
 /// How long a node waits for its assignment before it falls back to the records it published before
 /// the restart. The kernel is unchanged meanwhile.

@@ -12,7 +12,7 @@ use super::{NodeAgent, rejections};
 use crate::agent::answer::DataplaneView;
 use crate::agent::peers::Peers;
 use crate::topology_file::FileLine;
-use node::agent::{AssignedObject, State};
+use workloads::agent::{AssignedObject, State};
 
 impl NodeAgent {
     /// Logs the changes, and records the audit.

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use dataplane::{Object, Problem};
 use model::Failure;
-use node::agent::AssignedObject;
 use tokio::time::Instant;
 use topology::{ObjectName, TaskId, Topology};
 use tracing::warn;
+use workloads::agent::AssignedObject;
 
 /// Time for a conflict to pass: other nodes withdraw their records a moment after managers have
 /// given a port or an address to another object.

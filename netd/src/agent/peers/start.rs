@@ -20,8 +20,8 @@ use tracing::info;
 use super::{Drains, Feed, Memory, Peers};
 use crate::config::Config;
 use crate::topology_file::Own;
-use node::agent::Gossip;
-use node::gateway;
+use workloads::agent::Gossip;
+use workloads::gateway;
 
 impl Peers {
     /// The address by which the others reach this node.
