@@ -1,13 +1,10 @@
-//! The driver: one loop that reconciles this node with the topology and publishes the result.
+//! The agent: one loop that reconciles this node's kernel with the topology, and publishes the result.
 //!
-//! The file is edited, a signal comes, an interface of the node changes, time passes: each leads to
-//! one pass of [`node::NodeAgent`], which ends by publishing a new [`State`]. Questions about
-//! flows, drops and loads are answered from the maps, without waiting for a pass.
+//! The topology comes from a file, from gossip, or from managers. Each input leads to one pass, which ends with a new
+//! `State`. Questions about flows, drops and loads are answered from the maps, without waiting for a pass.
 
 mod answer;
 mod denials;
-mod discovery;
-mod docker;
 mod drains;
 mod driver;
 pub(crate) mod floating;
@@ -16,9 +13,9 @@ mod outbound;
 mod peers;
 mod policies;
 pub(crate) mod saved;
-mod state_dir;
-mod supervisor;
+mod settings;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use driver::run;
+pub(crate) use driver::{Agent, Inputs, Managers, Request, Supervisor, start};
+pub(crate) use settings::{Settings, Source};

@@ -44,7 +44,7 @@ pub(crate) fn run(command: Command) -> Result<()> {
 
 fn daemon(config: Config) -> Result<()> {
     logging::start(config.logging.clone());
-    runtime()?.block_on(agent::run(config))
+    runtime()?.block_on(crate::daemon::run(config))
 }
 
 /// Most threads that encrypt packets.

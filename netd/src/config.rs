@@ -27,6 +27,7 @@ use model::{NodeName, Sources};
 use topology::cluster::Mesh;
 use tracing_subscriber::filter::Targets;
 
+use crate::agent;
 pub(crate) use args::{Command, command_line};
 use cluster_node::Managed;
 pub(crate) use given::Given;
@@ -92,6 +93,35 @@ impl Config {
         hidden
     }
 
+    /// The part that the agent needs.
+    pub(crate) fn agent(&self) -> agent::Settings {
+        agent::Settings {
+            topology: self.topology.clone(),
+            source: match &self.source {
+                Source::File => agent::Source::File,
+                Source::Others(gossip) => agent::Source::Others(gossip.clone()),
+                Source::Managers(managed) => agent::Source::Managers {
+                    address: managed.address,
+                },
+            },
+            node: self.node.clone(),
+            instance: self.instance.clone(),
+            state_dir: self.state_dir.clone(),
+            bpffs: self.bpffs.clone(),
+            flow_capacity: self.flow_capacity,
+            replace_layout: self.replace_layout,
+            attach: self.attach,
+            forwards_for_others: self.forwards_for_others,
+            masquerade: self.masquerade,
+            audit_interval: self.audit_interval,
+            dns: self.dns.clone(),
+            ingress_from: self.ingress_from.clone(),
+            mesh: self.mesh,
+            private_address: self.private_address,
+            address_hook: self.address_hook.clone(),
+        }
+    }
+
     /// The part that a membership needs.
     pub(crate) fn membership(&self) -> cluster_node::Config {
         cluster_node::Config {
@@ -128,7 +158,8 @@ pub(crate) enum Source {
 
 impl Source {
     /// How this node finds others by itself, if it does.
-    pub(crate) const fn gossip(&self) -> Option<&Gossip> {
+    #[cfg(test)]
+    const fn gossip(&self) -> Option<&Gossip> {
         match self {
             Self::Others(gossip) => Some(gossip),
             Self::File | Self::Managers(_) => None,

@@ -4,6 +4,7 @@
 mod agent;
 mod command;
 mod config;
+mod daemon;
 mod desired;
 mod document;
 mod logging;

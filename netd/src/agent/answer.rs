@@ -13,7 +13,7 @@ use topology::Topology;
 use tracing::warn;
 use workloads::agent::{
     Answer, Applied, Attached, BackendLoad as Load, Direction, Drop, Flow, FlowState, Interface,
-    Question, Sample, Transfer, Unanswered,
+    PolicyAudit, Question, Sample, Transfer, Unanswered,
 };
 use workloads::traffic::Closed;
 
@@ -40,7 +40,7 @@ pub(super) struct DataplaneView {
 }
 
 impl DataplaneView {
-    fn with_names(&self, mut audits: Vec<api::NodeAudit>) -> Vec<api::NodeAudit> {
+    fn with_names(&self, mut audits: Vec<PolicyAudit>) -> Vec<PolicyAudit> {
         for audit in &mut audits {
             let names = self.resolved.get(&audit.service).into_iter().flatten();
             audit.names = names

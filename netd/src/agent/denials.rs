@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use api::NodeAudit;
 use dataplane::{Denial, DenialReading, Identity, NetId, Reader};
 use model::policy::TaskPolicy;
 use model::spec::policy::MAX_RULES;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
+use workloads::agent::PolicyAudit;
 
 use super::saved::{Saved, epoch_ms, now_ms};
 
@@ -45,7 +45,7 @@ struct Service {
     /// Ordered by their keys.
     records: Vec<Record>,
     /// The last audit, without the time `since` its tasks run here.
-    audit: Option<NodeAudit>,
+    audit: Option<PolicyAudit>,
     since: Option<u64>,
     active: u64,
 }
@@ -195,7 +195,7 @@ impl Services {
             .collect()
     }
 
-    pub(super) fn audits(&self, now: u64) -> Vec<NodeAudit> {
+    pub(super) fn audits(&self, now: u64) -> Vec<PolicyAudit> {
         self.0
             .values()
             .filter_map(|it| it.audit_until(now))
@@ -255,7 +255,7 @@ impl Service {
         self.active = self.active.max(*self.since.get_or_insert(now));
     }
 
-    fn audit_until(&self, now: u64) -> Option<NodeAudit> {
+    fn audit_until(&self, now: u64) -> Option<PolicyAudit> {
         let mut audit = self.audit.clone()?;
         audit.observed_ms += self.since.map_or(0, |it| now.saturating_sub(it));
         Some(audit)

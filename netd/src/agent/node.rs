@@ -30,18 +30,18 @@ use super::outbound::OutboundAddresses;
 use super::peers::{MergeOutcome, Peers};
 use super::policies::Policies;
 use super::saved::Saved;
-use crate::config::Config;
+use crate::agent::settings::Settings;
 use crate::desired::{NewBackends, Translator};
 use crate::topology_file::{self, Loaded};
 use dns::server::{Lookup, Names, Observer, Resolved};
 use gossip::floating::Wanted;
 use model::edge::{Edge, Eligible};
+use workloads::agent::AppliedTopology;
 use workloads::agent::DesiredState;
 use workloads::agent::DrainError;
 use workloads::agent::DrainRequest;
 use workloads::agent::Gossip;
 use workloads::agent::{Applied, Audit, Load, State};
-use workloads::proxies::Proxies;
 
 /// How soon a topology that cannot be on this host yet is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -52,13 +52,13 @@ const ATTEMPTS: usize = 16;
 /// This node.
 #[derive(Debug)]
 pub(super) struct NodeAgent {
-    config: Config,
+    settings: Settings,
     /// Node name unless managers assign another.
     host_name: NodeName,
     since: SystemTime,
     dataplane: Option<Dataplane>,
-    /// They get each topology after the kernel, and before other nodes hear that this node has it.
-    pub(super) proxies: Proxies,
+    /// Gets each topology after the kernel, and before other nodes hear that this node has it.
+    followers: mpsc::Sender<AppliedTopology>,
     /// Waits for changes that call for an audit, and wakes `audit_trigger`.
     listener: Option<JoinHandle<()>>,
     names: Names,
@@ -128,58 +128,59 @@ pub(super) struct NodeAgent {
 impl NodeAgent {
     /// `reports` receives the DNS answers for [`Self::allow_resolved`].
     pub(super) fn new(
-        config: Config,
+        settings: Settings,
         peers: Option<Peers>,
         local: Arc<LocalPart>,
         reports: mpsc::Sender<Resolved>,
+        followers: mpsc::Sender<AppliedTopology>,
     ) -> Self {
-        let state = first_state(&config);
+        let state = first_state(&settings);
         let (load, since) = (state.load.clone(), state.since);
-        let policies = Policies::load(&config.state_dir);
-        let outbound = OutboundAddresses::load(&config.state_dir);
+        let policies = Policies::load(&settings.state_dir);
+        let outbound = OutboundAddresses::load(&settings.state_dir);
         let observer = Observer {
             tasks: policies.resolving(),
             reports,
         };
-        let edge = Saved::<Edge>::load(&config.state_dir, "edge.json");
-        let eligible = Saved::<Eligible>::load(&config.state_dir, "eligible.json");
+        let edge = Saved::<Edge>::load(&settings.state_dir, "edge.json");
+        let eligible = Saved::<Eligible>::load(&settings.state_dir, "eligible.json");
         Self {
             reported_eligible: watch::Sender::new(eligible.get().clone()),
             eligible,
             floating: watch::Sender::new(Wanted {
-                node: config.node.clone(),
+                node: settings.node.clone(),
                 addresses: edge.get().addresses.clone(),
                 answered: BTreeSet::new(),
                 underlay: None,
-                clients: config.ingress_from.clone(),
-                serves_mesh: config.mesh == Mesh::Served,
+                clients: settings.ingress_from.clone(),
+                serves_mesh: settings.mesh == Mesh::Served,
                 is_leaving: false,
             }),
             edge,
             answered: BTreeSet::new(),
             unblock_due: None,
             view: watch::Sender::new(Arc::new(DataplaneView {
-                node: config.node.clone(),
-                bpffs: config.bpffs.clone(),
+                node: settings.node.clone(),
+                bpffs: settings.bpffs.clone(),
                 reader: None,
                 topology: None,
                 traffic: Arc::default(),
-                denials: Arc::new(DenialLog::load(&config.state_dir).into()),
+                denials: Arc::new(DenialLog::load(&settings.state_dir).into()),
                 audited: Arc::default(),
                 resolved: Arc::default(),
                 policies: Arc::default(),
             })),
             traffic_read: Instant::now(),
             names: Names::start(
-                config.node.clone(),
-                &config.instance,
-                config.dns.clone(),
+                settings.node.clone(),
+                &settings.instance,
+                settings.dns.clone(),
                 Some(observer),
             ),
-            host_name: config.node.clone(),
+            host_name: settings.node.clone(),
             policies,
             outbound,
-            config,
+            settings,
             since,
             dataplane: None,
             listener: None,
@@ -196,7 +197,7 @@ impl NodeAgent {
             pending: None,
             current: None,
             translator: None,
-            proxies: Proxies::default(),
+            followers,
             load,
             applied: None,
             reached: Ok(()),
@@ -269,9 +270,9 @@ impl NodeAgent {
     /// Reads the file, then makes a pass. A file with mistakes changes nothing.
     pub(super) async fn reload(&mut self) {
         match &mut self.peers {
-            _ if self.config.source.is_managed() => {}
-            Some(peers) => peers.read(&self.config.topology),
-            None => match topology_file::load(&self.config.topology, Some(&self.config.node)) {
+            _ if self.settings.source.is_managed() => {}
+            Some(peers) => peers.read(&self.settings.topology),
+            None => match topology_file::load(&self.settings.topology, Some(&self.settings.node)) {
                 Ok(loaded) => self.take(loaded),
                 Err(errors) => {
                     self.pending = None;
@@ -345,7 +346,7 @@ impl NodeAgent {
 
     /// Whether the pending topology fits this host. Reports the errors if not.
     fn is_fit(&mut self) -> bool {
-        let node = &self.config.node;
+        let node = &self.settings.node;
         let unfit = self
             .pending
             .as_ref()
@@ -532,18 +533,18 @@ impl NodeAgent {
 }
 
 /// The state before the first pass.
-fn first_state(config: &Config) -> State {
+fn first_state(settings: &Settings) -> State {
     State {
-        node: config.node.clone(),
+        node: settings.node.clone(),
         since: SystemTime::now(),
         load: Load {
-            file: config.topology.clone(),
+            file: settings.topology.clone(),
             loaded_at: None,
             generation: 0,
             errors: Vec::new(),
         },
         refusals: Vec::new(),
-        is_idle: config.source.is_managed(),
+        is_idle: settings.source.is_managed(),
         failure: String::new(),
         topology: None,
         records: None,

@@ -5,44 +5,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::NodeApi as _;
 use tempfile::TempDir;
+use tokio::sync::mpsc;
 
 use super::node::NodeAgent;
-use super::run;
-use crate::config::{Command, Config, command_line};
+use super::settings::{Settings, Source};
 use workloads::agent::State;
 
 const CLUSTER: &str = include_str!("../topology_file/tests/cluster.toml");
 
-/// A node whose BPF file system cannot be, so that opening fails before anything is touched.
-fn config(dir: &Path) -> Config {
-    fs::write(dir.join("t.toml"), fitting()).unwrap();
-    let place = |name: &str| dir.join(name).display().to_string();
-    let words = [
-        "netd".to_owned(),
-        format!("--static={}", place("t.toml")),
-        format!("--socket={}", place("netd.sock")),
-        format!("--state-dir={}", place("state")),
-        format!("--config={}", place("netd.toml")),
-        "--node=n1".to_owned(),
-        "--bpffs=/dev/null/bpf".to_owned(),
-    ];
-    fs::write(dir.join("netd.toml"), "log = 'off'").unwrap();
-    match Command::read(&command_line().get_matches_from(words)).unwrap() {
-        Command::Run(given) => given.config().unwrap(),
-        Command::Check(_)
-        | Command::Cleanup(..)
-        | Command::Shutdown(_)
-        | Command::Hold(_)
-        | Command::HoldApi
-        | Command::HoldSinks
-        | Command::HoldAddresses { .. }
-        | Command::Tunnel(_)
-        | Command::Manual(_) => {
-            panic!("no subcommand was given")
-        }
-    }
+fn agent(directory: &Path) -> NodeAgent {
+    let settings = Settings::without_kernel(directory, Source::File);
+    fs::write(&settings.topology, fitting()).unwrap();
+    let (reports, followers) = (mpsc::channel(1).0, mpsc::channel(1).0);
+    NodeAgent::new(settings, None, Arc::default(), reports, followers)
 }
 
 /// A topology whose namespace on n1 exists.
@@ -51,7 +27,7 @@ fn fitting() -> String {
 }
 
 fn edit(dir: &TempDir, text: &str) {
-    fs::write(dir.path().join("t.toml"), text).unwrap();
+    fs::write(dir.path().join("topology.toml"), text).unwrap();
 }
 
 fn messages(state: &State) -> Vec<String> {
@@ -66,12 +42,7 @@ fn messages(state: &State) -> Vec<String> {
 #[tokio::test]
 async fn without_a_data_plane_the_topology_is_known_and_nothing_is_in_force() {
     let dir = TempDir::new().unwrap();
-    let mut agent = NodeAgent::new(
-        config(dir.path()),
-        None,
-        Arc::default(),
-        tokio::sync::mpsc::channel(1).0,
-    );
+    let mut agent = agent(dir.path());
     agent.reload().await;
     let state = agent.states().borrow().clone();
     assert!(!state.is_ready());
@@ -83,12 +54,7 @@ async fn without_a_data_plane_the_topology_is_known_and_nothing_is_in_force() {
 #[tokio::test]
 async fn a_bad_edit_is_told_by_line_and_forgotten_when_it_is_mended() {
     let dir = TempDir::new().unwrap();
-    let mut agent = NodeAgent::new(
-        config(dir.path()),
-        None,
-        Arc::default(),
-        tokio::sync::mpsc::channel(1).0,
-    );
+    let mut agent = agent(dir.path());
     edit(&dir, &fitting().replace("vni = 4097", "vni = 0"));
     agent.reload().await;
     let state = agent.states().borrow().clone();
@@ -105,12 +71,7 @@ async fn a_bad_edit_is_told_by_line_and_forgotten_when_it_is_mended() {
 #[tokio::test]
 async fn a_missing_namespace_is_looked_for_again_soon() {
     let dir = TempDir::new().unwrap();
-    let mut agent = NodeAgent::new(
-        config(dir.path()),
-        None,
-        Arc::default(),
-        tokio::sync::mpsc::channel(1).0,
-    );
+    let mut agent = agent(dir.path());
     let missing = dir.path().join("ns");
     let path = format!("\"{}\"", missing.display());
     edit(&dir, &CLUSTER.replace("\"q-web-1\"", &path));
@@ -133,12 +94,7 @@ async fn a_missing_namespace_is_looked_for_again_soon() {
 #[tokio::test]
 async fn a_task_whose_names_cannot_be_served_is_told() {
     let dir = TempDir::new().unwrap();
-    let mut agent = NodeAgent::new(
-        config(dir.path()),
-        None,
-        Arc::default(),
-        tokio::sync::mpsc::channel(1).0,
-    );
+    let mut agent = agent(dir.path());
     // A namespace, but none of the network.
     edit(
         &dir,
@@ -151,40 +107,4 @@ async fn a_task_whose_names_cannot_be_served_is_told() {
             .contains("names are not served in /proc/self/ns/uts")
     };
     assert!(state.problems.iter().any(told), "{:?}", state.problems);
-}
-
-#[tokio::test]
-async fn the_daemon_answers_and_follows_the_file() {
-    let dir = TempDir::new().unwrap();
-    let config = config(dir.path());
-    let client = ::api::Client::new(config.socket.clone());
-    let ask = async {
-        let status = answered(&client, |_| true).await;
-        assert_eq!(status.state, ::api::NodeState::Degraded);
-        assert!(!status.problems.is_empty());
-        edit(&dir, "nonsense");
-        let status = answered(&client, |status| !status.topology.errors.is_empty()).await;
-        assert_eq!(status.topology.errors[0].line, Some(1));
-        edit(&dir, &fitting());
-        answered(&client, |status| status.topology.errors.is_empty()).await;
-    };
-    tokio::select! {
-        ended = run(config) => panic!("the daemon has ended: {ended:?}"),
-        () = ask => {}
-    }
-}
-
-/// Asks until the status is as awaited.
-async fn answered(
-    client: &::api::Client,
-    awaited: impl Fn(&::api::Status) -> bool,
-) -> ::api::Status {
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
-    loop {
-        match client.status().await {
-            Ok(status) if awaited(&status) => return status,
-            outcome => assert!(tokio::time::Instant::now() < deadline, "{outcome:?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
 }

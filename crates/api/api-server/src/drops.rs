@@ -37,7 +37,16 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<DropCount>, Refusal> {
 }
 
 pub(crate) async fn audits(agent: &Handle) -> Result<Vec<NodeAudit>, Refusal> {
-    Ok(agent.live.audits().await?)
+    let audits = agent.live.audits().await?.into_iter();
+    Ok(audits
+        .map(|audit| NodeAudit {
+            service: audit.service,
+            rules: audit.rules,
+            observed_ms: audit.observed_ms,
+            gap: audit.gap,
+            names: audit.names,
+        })
+        .collect())
 }
 
 pub(crate) async fn denials(agent: &Handle) -> Result<Vec<Denial>, Refusal> {

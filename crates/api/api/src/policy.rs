@@ -75,7 +75,7 @@ pub struct Denials {
     pub warnings: Vec<String>,
 }
 
-/// One node's audit of a service. Nodes store it, so later releases only add fields.
+/// One node's audit of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeAudit {

@@ -1,6 +1,7 @@
 //! The interface of the agent, the loop in `netd` that reconciles the kernel: its input
 //! ([`DesiredState`]), its snapshots ([`State`]), and questions to it ([`Live`]).
 
+mod applied;
 mod live;
 mod state;
 
@@ -12,9 +13,11 @@ use model::{HostNetworks, NodeName, Port};
 use swim::Discovery;
 use topology::NodePart;
 
+pub use applied::AppliedTopology;
 pub use live::{
     Answer, Attached, Direction, DrainError, DrainRequest, Drop, Flow, FlowState, Interface, Live,
-    Load as BackendLoad, Question, Sample, TraceOrigin, TrafficSums, Transfer, Unanswered,
+    Load as BackendLoad, PolicyAudit, Question, Sample, TraceOrigin, TrafficSums, Transfer,
+    Unanswered,
 };
 pub use state::{Applied, AssignedObject, Audit, FileLine, Load, Repair, State};
 

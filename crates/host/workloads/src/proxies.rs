@@ -10,10 +10,11 @@ use std::time::Duration;
 
 use control::Assignment;
 use runtime::{Executor, Running};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use topology::Topology;
 
+use crate::agent::AppliedTopology;
 use crate::host::lock;
 use link::{Inputs, Link};
 
@@ -43,8 +44,21 @@ impl Proxies {
         }
     }
 
+    /// Returns the channel for the agent's topologies. Each is acknowledged when the proxies have it.
+    pub fn follow_topologies(&self) -> mpsc::Sender<AppliedTopology> {
+        let (sender, mut announced) = mpsc::channel::<AppliedTopology>(1);
+        let proxies = self.clone();
+        tokio::spawn(async move {
+            while let Some(applied) = announced.recv().await {
+                proxies.follow_topology(applied.topology.clone()).await;
+                applied.acknowledge();
+            }
+        });
+        sender
+    }
+
     /// Returns when the proxies have a topology. One that does not answer delays only the first change that it misses.
-    pub async fn follow_topology(&self, topology: Arc<Topology>) {
+    async fn follow_topology(&self, topology: Arc<Topology>) {
         let mut version = 0;
         self.inputs.send_modify(|inputs| {
             (inputs.version, inputs.topology) = (inputs.version + 1, Some(topology));

@@ -7,7 +7,7 @@ use tracing::{info, warn};
 
 use super::{NodeAgent, RETRY};
 use crate::agent::peers::Peers;
-use crate::config::Source;
+use crate::agent::settings::Source;
 use model::chain;
 use swim::own_address;
 
@@ -17,7 +17,7 @@ impl NodeAgent {
     pub(super) async fn follow_address(&mut self) -> bool {
         let is_gone = |problem: &Problem| problem.code == ProblemCode::Underlay;
         let failed = self.reached.as_ref().err();
-        let Some(gossip) = self.config.source.gossip().filter(|_| {
+        let Some(gossip) = self.settings.source.gossip().filter(|_| {
             failed.is_some_and(|error| !error.applied && error.problems.iter().any(is_gone))
         }) else {
             return false;
@@ -33,7 +33,7 @@ impl NodeAgent {
             return false;
         }
         // As long as others believe that the node lives at the old address they refuse another of its name.
-        let mut moved = match Peers::start(&self.config, gossip).await {
+        let mut moved = match Peers::start(&self.settings, gossip).await {
             Ok(moved) => moved,
             Err(error) => {
                 warn!(%address, error = chain(&*error), "cannot start gossip on the new address yet");
@@ -42,7 +42,7 @@ impl NodeAgent {
             }
         };
         info!(%address, "this node has another address");
-        moved.read(&self.config.topology);
+        moved.read(&self.settings.topology);
         self.cluster.send_replace(Some(moved.cluster()));
         if let Some(peers) = self.peers.replace(moved) {
             peers.close().await;
@@ -52,9 +52,9 @@ impl NodeAgent {
 
     /// Adds advice for the case that the operator has configured the address.
     pub(super) fn explain_address(&self, problems: &mut [Problem]) {
-        let is_chosen = match &self.config.source {
+        let is_chosen = match &self.settings.source {
             Source::Others(gossip) => gossip.address.is_some(),
-            Source::Managers(managed) => managed.address.is_some(),
+            Source::Managers { address } => address.is_some(),
             Source::File => false,
         };
         let about_address = |it: &&mut Problem| it.code == ProblemCode::Underlay;

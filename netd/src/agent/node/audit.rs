@@ -124,7 +124,7 @@ impl NodeAgent {
         let pause = last.map_or(SHORTEST_PAUSE, |it| {
             (it.took * SHARE).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
         });
-        self.audit_due = Instant::now() + self.config.audit_interval.unwrap_or(pause);
+        self.audit_due = Instant::now() + self.settings.audit_interval.unwrap_or(pause);
     }
 
     pub(super) fn request_full_pass(&mut self, cause: Cause) {

@@ -25,7 +25,7 @@ impl NodeAgent {
     /// Opens the data plane, and joins gossip meanwhile. After an upgrade the kernel verifies all programs, which takes
     /// longer than other nodes wait for this one. An error is left to the first pass, which tries again and reports it.
     pub(in crate::agent) async fn rejoin(&mut self, mut desired: watch::Receiver<DesiredState>) {
-        let (runtime, settings) = (Handle::current(), self.settings());
+        let (runtime, settings) = (Handle::current(), self.dataplane_settings());
         let mut opening = spawn_blocking(move || runtime.block_on(Dataplane::open(settings)));
         let opened = loop {
             let due = self.part_due.filter(|it| *it > Instant::now());
@@ -93,14 +93,14 @@ impl NodeAgent {
             }
             if let Some(gossip) = wanted {
                 let name = gossip.node.as_ref().unwrap_or(&self.host_name);
-                if *name != self.config.node {
+                if *name != self.settings.node {
                     self.names.rename(name);
-                    self.config.node = name.clone();
+                    self.settings.node = name.clone();
                     self.publish_addresses();
                 }
                 let assigned = self.desired_state.part.as_deref();
                 let assigned = assigned.map(|part| (part, &*self.desired_state.host));
-                match Peers::resume(&self.config, &gossip, assigned).await {
+                match Peers::resume(&self.settings, &gossip, assigned).await {
                     Ok(peers) => {
                         self.peers = Some(peers);
                         self.part_due = None;
@@ -109,7 +109,7 @@ impl NodeAgent {
                         let message = format!("cannot start gossip: {}", chain(&*error));
                         return self.refuse(vec![Failure {
                             object: FileLine {
-                                file: self.config.topology.clone(),
+                                file: self.settings.topology.clone(),
                                 line: 0,
                             },
                             cause: message,

@@ -18,8 +18,8 @@ impl NodeAgent {
     /// Starts the task that holds floating addresses. It ends with the agent.
     pub(in crate::agent) fn hold_addresses(&self, is_leaving: watch::Receiver<bool>) {
         let settings = (
-            self.config.instance.clone(),
-            self.config.address_hook.clone(),
+            self.settings.instance.clone(),
+            self.settings.address_hook.clone(),
         );
         tokio::spawn(floating::run(
             settings,
@@ -63,12 +63,12 @@ impl NodeAgent {
     /// Tells the holder of floating addresses about changes.
     pub(super) fn publish_addresses(&self) {
         let next = Wanted {
-            node: self.config.node.clone(),
+            node: self.settings.node.clone(),
             addresses: self.edge.get().addresses.clone(),
             answered: self.answered.clone(),
             underlay: self.applied.as_ref().map(|it| it.address),
-            clients: self.config.ingress_from.clone(),
-            serves_mesh: self.config.mesh == Mesh::Served,
+            clients: self.settings.ingress_from.clone(),
+            serves_mesh: self.settings.mesh == Mesh::Served,
             is_leaving: false,
         };
         self.floating

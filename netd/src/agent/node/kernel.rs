@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use dataplane::{ApplyError, Dataplane, NetId, Problem, ProblemCode, Settings};
+use dataplane::{ApplyError, Dataplane, NetId, Problem, ProblemCode};
 use model::persistent::changes;
 use model::{BackendState, Failure, NodeName};
 use tokio::time::Instant;
 use topology::cluster::RecordName;
 use topology::{BackendKind, Topology};
 use tracing::{debug, info, warn};
+
+use workloads::agent::AppliedTopology;
 
 use super::{Cause, NodeAgent, RETRY};
 use crate::agent::answer;
@@ -97,29 +99,29 @@ impl NodeAgent {
 
     async fn open(&mut self) -> Result<(), Vec<Problem>> {
         if self.dataplane.is_none() {
-            let opened = Dataplane::open(self.settings()).await;
+            let opened = Dataplane::open(self.dataplane_settings()).await;
             self.keep(opened.map_err(|error| error.problems)?);
         }
         self.listen()
     }
 
-    pub(super) fn settings(&self) -> Settings {
-        Settings {
-            instance: self.config.instance.clone(),
-            bpffs: self.config.bpffs.clone(),
-            state_dir: self.config.state_dir.clone(),
-            flow_capacity: self.config.flow_capacity,
-            replace_layout: self.config.replace_layout,
-            attach: self.config.attach,
-            forwards_for_others: self.config.forwards_for_others,
-            masquerades: self.config.masquerade.is_some(),
+    pub(super) fn dataplane_settings(&self) -> dataplane::Settings {
+        dataplane::Settings {
+            instance: self.settings.instance.clone(),
+            bpffs: self.settings.bpffs.clone(),
+            state_dir: self.settings.state_dir.clone(),
+            flow_capacity: self.settings.flow_capacity,
+            replace_layout: self.settings.replace_layout,
+            attach: self.settings.attach,
+            forwards_for_others: self.settings.forwards_for_others,
+            masquerades: self.settings.masquerade.is_some(),
         }
     }
 
     /// Takes a data plane that has just been opened.
     pub(super) fn keep(&mut self, mut opened: Dataplane) {
-        info!(instance = %self.config.instance, "data plane opened");
-        crate::sinks::hold(&self.config.instance, opened.sinks());
+        info!(instance = %self.settings.instance, "data plane opened");
+        crate::sinks::hold(&self.settings.instance, opened.sinks());
         if self.peers.is_none() {
             forget_others(&mut opened);
         }
@@ -180,13 +182,13 @@ impl NodeAgent {
             }
             outcome => {
                 self.reset_lost(&pending.topology);
-                self.proxies.follow_topology(pending.topology.clone()).await;
+                AppliedTopology::announce(&pending.topology, &self.followers).await;
                 self.current = Some(pending.topology);
                 self.load.generation += 1;
                 self.load.loaded_at = Some(SystemTime::now());
                 let generation = self.load.generation;
                 // In a cluster, every task of every node changes the topology.
-                if self.peers.is_some() || self.config.source.is_managed() {
+                if self.peers.is_some() || self.settings.source.is_managed() {
                     debug!(generation, "topology applied");
                 } else {
                     info!(file = %self.load.file.display(), generation, "topology applied");
@@ -226,7 +228,7 @@ impl NodeAgent {
     }
 
     async fn apply(&mut self, topology: &Arc<Topology>) -> Result<(), ApplyError> {
-        let node = &self.config.node;
+        let node = &self.settings.node;
         self.translator.take_if(|it| it.node != *node);
         let translator = self
             .translator
@@ -235,20 +237,20 @@ impl NodeAgent {
         let desired = translator.update(topology, &self.policies.input());
         let blocked = self.blocked();
         let (Some(dataplane), Some(desired)) = (&mut self.dataplane, desired) else {
-            let absence = absence(&self.config.node, &self.refusals);
+            let absence = absence(&self.settings.node, &self.refusals);
             return Err(ApplyError::unchanged(vec![absence]));
         };
         let mut desired = desired;
         desired::spare(&mut desired, &self.desired_state.host);
         desired.blocked = blocked;
         desired.outbound = self.outbound.by_gateway_address(&desired);
-        desired.masquerade = self.config.masquerade;
+        desired.masquerade = self.settings.masquerade;
         if self.edge.get().routed {
             desired.encapsulation = dataplane::Encapsulation::Routed;
         }
         desired.floating = self.edge.get().addresses.keys().copied().collect();
         desired.encryption = (*self.desired_state.encryption).clone();
-        desired.ingress_from = self.config.ingress_from.iter().collect();
+        desired.ingress_from = self.settings.ingress_from.iter().collect();
         if self.peers.is_none() {
             self.grace_ends = self.new_backends.hold_back(&mut desired, Instant::now());
         }

@@ -35,9 +35,9 @@ impl NodeAgent {
         self.conflicts = Arc::default();
         if !self.local.is_empty() {
             let topology = Arc::make_mut(&mut loaded.topology);
-            self.conflicts = Arc::new(topology.add_local(&self.config.node, &self.local));
+            self.conflicts = Arc::new(topology.add_local(&self.settings.node, &self.local));
         }
-        if self.config.source.is_managed() {
+        if self.settings.source.is_managed() {
             let bypasses = &self.edge.get().bypasses;
             Arc::make_mut(&mut loaded.topology)
                 .bypasses
@@ -57,9 +57,9 @@ impl NodeAgent {
             .or(self.current.as_ref());
         let mut tasks = topology
             .into_iter()
-            .flat_map(|it| it.tasks_on(&self.config.node));
+            .flat_map(|it| it.tasks_on(&self.settings.node));
         let has_ended = has_failed
-            && self.config.source.is_managed()
+            && self.settings.source.is_managed()
             && tasks.any(|(id, _)| namespace_fault(&id.namespace).is_some());
         drop(tasks);
         if has_ended {
@@ -105,7 +105,7 @@ impl NodeAgent {
             return;
         }
         self.alone = Some((address, self.local.clone())).filter(|(_, local)| !local.is_empty());
-        let node = self.config.node.clone();
+        let node = self.settings.node.clone();
         let port = Port::try_from(DATA_PATH_PORT);
         let topology = port.map(|port| Topology::alone(node, address, port));
         if let Ok(topology) = topology {

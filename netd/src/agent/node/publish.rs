@@ -106,7 +106,7 @@ impl NodeAgent {
         let own = self
             .refusals
             .iter()
-            .filter(|it| it.object.owner == self.config.node);
+            .filter(|it| it.object.owner == self.settings.node);
         let own = own.map(|it| (ObjectName::of_record(&it.object.key), it.cause.clone()));
         let kernel = self
             .current
@@ -139,8 +139,8 @@ impl NodeAgent {
         }
         self.view.send_modify(|view| {
             *view = Arc::new(DataplaneView {
-                node: self.config.node.clone(),
-                bpffs: self.config.bpffs.clone(),
+                node: self.settings.node.clone(),
+                bpffs: self.settings.bpffs.clone(),
                 reader,
                 audited,
                 policies: policies.clone(),
@@ -158,11 +158,11 @@ impl NodeAgent {
             .as_ref()
             .filter(|_| self.load.errors.is_empty());
         self.state.send_replace(Arc::new(State {
-            node: self.config.node.clone(),
+            node: self.settings.node.clone(),
             since: self.since,
             load: self.load.clone(),
             refusals: self.refusals.clone(),
-            is_idle: self.config.source.is_managed() && self.peers.is_none(),
+            is_idle: self.settings.source.is_managed() && self.peers.is_none(),
             failure: self.failure(),
             topology: self
                 .current

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use model::HostNetworks;
-use swim::{Cluster, Discovery, KeyRing, Seed, Settings, own_address};
+use swim::{Cluster, Discovery, KeyRing, Seed, own_address};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -18,7 +18,7 @@ use topology::{NodePart, Place};
 use tracing::info;
 
 use super::{Drains, Feed, Memory, Peers};
-use crate::config::Config;
+use crate::agent::settings::Settings;
 use crate::topology_file::Own;
 use workloads::agent::Gossip;
 use workloads::gateway;
@@ -33,8 +33,8 @@ impl Peers {
     ///
     /// # Errors
     /// When it cannot listen, has no keys or no address, or may not join.
-    pub(crate) async fn start(config: &Config, gossip: &Gossip) -> Result<Self> {
-        Self::resume(config, gossip, None).await
+    pub(crate) async fn start(settings: &Settings, gossip: &Gossip) -> Result<Self> {
+        Self::resume(settings, gossip, None).await
     }
 
     /// Starts gossip on a node that may know its assignment. If the node has published records
@@ -44,7 +44,7 @@ impl Peers {
     /// # Errors
     /// As [`start`](Self::start).
     pub(crate) async fn resume(
-        config: &Config,
+        settings: &Settings,
         gossip: &Gossip,
         assigned: Option<(&NodePart, &HostNetworks)>,
     ) -> Result<Self> {
@@ -52,15 +52,15 @@ impl Peers {
             Some(address) => address,
             None => own_address(&gossip.seeds).await?,
         };
-        let mut memory = Memory::load(&config.state_dir, &config.node);
-        memory.has_managers = config.source.is_managed();
-        let saved = memory.records(&config.node);
+        let mut memory = Memory::load(&settings.state_dir, &settings.node);
+        memory.has_managers = settings.source.is_managed();
+        let saved = memory.records(&settings.node);
         let place = Place {
-            node: config.node.clone(),
+            node: settings.node.clone(),
             address,
         };
-        let drains = Drains::load(&config.state_dir);
-        let mut own = Own::remembered(&config.topology, &saved, &place);
+        let drains = Drains::load(&settings.state_dir);
+        let mut own = Own::remembered(&settings.topology, &saved, &place);
         let mut saved = RecordMap::from_iter(saved);
         if !saved.is_empty()
             && let Some((part, host)) = assigned
@@ -79,13 +79,13 @@ impl Peers {
                 super::take_oversized(&mut saved, &place.node);
             }
         }
-        if config.mesh == Mesh::NotServed {
+        if settings.mesh == Mesh::NotServed {
             saved.insert(record::NO_MESH.into(), Arc::default());
         }
         let listen = SocketAddr::new(address, gossip.port.get());
         let keys = keys(&gossip.key_file, &gossip.seeds)?;
-        let settings = Settings {
-            bind: SocketAddr::new(config.private_address.unwrap_or(address), listen.port()),
+        let swim_settings = swim::Settings {
+            bind: SocketAddr::new(settings.private_address.unwrap_or(address), listen.port()),
             data_path_port: gossip.data_path_port.get(),
             records: saved
                 .iter()
@@ -93,15 +93,15 @@ impl Peers {
                 .collect(),
             seeds: gossip.seeds.clone(),
             former_members: former_members(&gossip.seeds, &memory),
-            ..Settings::new(
-                config.node.clone(),
+            ..swim::Settings::new(
+                settings.node.clone(),
                 gossip.cluster.to_string(),
                 listen,
                 keys,
             )
         };
         let thread = GossipThread::start()?;
-        let started = thread.runtime.spawn(Cluster::start(settings)).await;
+        let started = thread.runtime.spawn(Cluster::start(swim_settings)).await;
         let cluster = started.context("start gossip")??;
         info!(%address, cluster = %gossip.cluster, "this node takes part in gossip");
         Ok(Self {
@@ -110,10 +110,13 @@ impl Peers {
             wanted: own.clone(),
             own,
             place,
-            feed: Feed::new(config.node.clone(), std::mem::take(&mut memory.tombstones)),
+            feed: Feed::new(
+                settings.node.clone(),
+                std::mem::take(&mut memory.tombstones),
+            ),
             // Without managers, only the join of all files finds their conflicts.
             store: if memory.has_managers {
-                Store::of_node(gossip.data_path_port, config.node.clone(), config.mesh)
+                Store::of_node(gossip.data_path_port, settings.node.clone(), settings.mesh)
             } else {
                 Store::new(gossip.data_path_port)
             },
@@ -124,7 +127,7 @@ impl Peers {
             host: Arc::default(),
             drains,
             memory,
-            loads: Loads::new(config.node.clone()),
+            loads: Loads::new(settings.node.clone()),
             pending_drains: super::PendingDrains::default(),
             departs: false,
             unattached: BTreeSet::new(),

@@ -6,7 +6,8 @@ use tempfile::TempDir;
 
 use super::feed::published;
 use super::*;
-use crate::config::{Command, Config, command_line};
+use crate::agent::settings::{Settings, Source};
+use workloads::agent::Gossip;
 
 /// A task that is there, behind a service with as many names as asked for.
 fn file(aliases: usize) -> String {
@@ -44,39 +45,22 @@ backends = ["web-1"]
 
 /// A node that listens at an address of this process's own, with this file.
 async fn start(directory: &TempDir, address: &str, text: &str) -> Peers {
-    let place = |name: &str| directory.path().join(name).display().to_string();
-    fs::write(place("local.toml"), text).unwrap();
-    fs::write(place("netd.toml"), "").unwrap();
     let [.., high, low] = std::process::id().to_be_bytes();
-    let words = [
-        "netd".to_owned(),
-        "--node=n1".to_owned(),
-        format!("--local={}", place("local.toml")),
-        format!("--config={}", place("netd.toml")),
-        format!("--state-dir={}", place("state")),
-        format!("--gossip-key-file={}", place("key")),
-        format!("--advertise-addr=127.{high}.{low}.{address}"),
-    ];
-    let config: Config = match Command::read(&command_line().get_matches_from(words)).unwrap() {
-        Command::Run(given) => given.config().unwrap(),
-        Command::Check(_)
-        | Command::Cleanup(..)
-        | Command::Shutdown(_)
-        | Command::Hold(_)
-        | Command::HoldApi
-        | Command::HoldSinks
-        | Command::HoldAddresses { .. }
-        | Command::Tunnel(_)
-        | Command::Manual(_) => {
-            panic!("no subcommand was given")
-        }
+    let gossip = Gossip {
+        node: None,
+        seeds: swim::Discovery::Static(Vec::new()),
+        address: Some(format!("127.{high}.{low}.{address}").parse().unwrap()),
+        port: 7946.try_into().unwrap(),
+        data_path_port: 4789.try_into().unwrap(),
+        key_file: directory.path().join("key"),
+        cluster: "netd".parse().unwrap(),
     };
-    let mut peers = Peers::start(&config, config.source.gossip().unwrap())
-        .await
-        .unwrap();
+    let settings = Settings::without_kernel(directory.path(), Source::Others(gossip.clone()));
+    fs::write(&settings.topology, text).unwrap();
+    let mut peers = Peers::start(&settings, &gossip).await.unwrap();
     // Gossip does with an address of this machine alone, a topology does not.
     peers.place.address = [192, 0, 2, 11].into();
-    peers.read(&config.topology);
+    peers.read(&settings.topology);
     pass(&mut peers, &[]).await;
     peers
 }
@@ -140,7 +124,7 @@ async fn a_draining_backend_delays_no_other_change() {
     let without_backend = before.replacen("backends = [\"web-1\"]", "", 1);
     let with_service = without_backend.replace("name = \"api\"", "name = \"later\"");
     let mut peers = start(&directory, "3", &before).await;
-    let path = directory.path().join("local.toml");
+    let path = directory.path().join("topology.toml");
     for text in [without_backend, with_service] {
         fs::write(&path, text).unwrap();
         peers.read(&path);

@@ -8,11 +8,29 @@ use dataplane::probe::{ProbeFilter, TraceEvent};
 pub use dataplane::trace::TraceOrigin;
 use dataplane::trace::{Packet, PacketPath};
 use model::{BackendState, NodeName};
+use serde::{Deserialize, Serialize};
 use swim::Acknowledgement;
 use tokio::sync::{mpsc, oneshot};
 
 /// Sums of connections by client, server and the server's port.
 pub type TrafficSums = BTreeMap<(String, String, u16), dataplane::traffic::TrafficCount>;
+
+/// This node's audit of a service's policy. `denials.json` stores it, so later releases only add fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct PolicyAudit {
+    /// The service, in lowercase.
+    pub service: String,
+    /// The rules that its tasks on this node had last.
+    pub rules: String,
+    /// Milliseconds for which a task has run on this node under audit.
+    pub observed_ms: u64,
+    /// Why records are missing; `None` if none are.
+    pub gap: Option<String>,
+    /// The names by which its tasks have recently found addresses outside. Only answers have them.
+    #[serde(skip)]
+    pub names: BTreeMap<String, Vec<IpAddr>>,
+}
 
 /// Asks the agent. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -65,7 +83,7 @@ pub enum Question {
     /// The traffic that policies have refused or audited.
     Denials(Answer<Vec<dataplane::Denial>>),
     /// The audits of policies, once their open connections are among the denials.
-    Audits(Answer<Vec<api::NodeAudit>>),
+    Audits(Answer<Vec<PolicyAudit>>),
     /// The connections that tasks have closed.
     Traffic(Answer<TrafficSums>),
     /// Connections of each backend, by its number.
@@ -132,7 +150,7 @@ impl Live {
     }
 
     /// Adds the open connections of audited tasks to the denials, and returns the audits.
-    pub async fn audits(&self) -> Result<Vec<api::NodeAudit>, Unanswered> {
+    pub async fn audits(&self) -> Result<Vec<PolicyAudit>, Unanswered> {
         self.ask(Question::Audits).await
     }
 
