@@ -16,7 +16,7 @@ const KILLS: u64 = 24;
 /// Maximum delay in milliseconds before a kill: longer than a start and an apply take.
 const LONGEST: u64 = 600;
 /// Logs each change before it is made.
-const LOG: &str = "--log=info,dataplane::apply=trace,netd::agent::node::publish=debug";
+const LOG: &str = "--log=info,dataplane::apply=trace,agent::node::publish=debug";
 const BEGUN: &str = "a change begins";
 const DONE: &str = "kernel changed";
 const APPLIED: &str = "topology applied";

@@ -13,8 +13,9 @@ use tokio::runtime::{Builder, Runtime};
 use topology::Place;
 
 use crate::config::{Check, Command, Config, Given, command_line};
-use crate::topology_file::{self, FileLine, Own};
-use crate::{agent, logging, shutdown, sockets};
+use crate::{logging, shutdown, sockets};
+use agent::FileLine;
+use agent::topology_file::{self, Own};
 use dns::server::holder;
 
 /// Does what was asked for.
@@ -33,8 +34,8 @@ pub(crate) fn run(command: Command) -> Result<()> {
         }
         Command::Hold(place) => hold(&place),
         Command::HoldApi => sockets::holder::run().context("hold the sockets of the API"),
-        Command::HoldSinks => crate::sinks::run().context("hold the sinks"),
-        Command::HoldAddresses(instance) => agent::floating::keeper::run(&instance),
+        Command::HoldSinks => agent::sinks::run().context("hold the sinks"),
+        Command::HoldAddresses(instance) => agent::hold_addresses(&instance),
         Command::Tunnel(instance) => encrypt(&instance),
         Command::Manual(directory) => {
             clap_mangen::generate_to(command_line(), directory).context("write the manual")
@@ -155,7 +156,7 @@ fn cleanup(wanted: &dataplane::Cleanup) -> Result<()> {
     let runtime = runtime()?;
     let instances = fs::read_dir(&wanted.state).into_iter().flatten().flatten();
     let directories = instances.map(|it| it.path()).chain([wanted.state.clone()]);
-    let spare_files = Vec::from_iter(directories.flat_map(|it| agent::saved::spare_files(&it)));
+    let spare_files = Vec::from_iter(directories.flat_map(|it| agent::spare_files(&it)));
     let mut cleaned = runtime.block_on(dataplane::cleanup(wanted));
     if cleaned.problems.is_empty() {
         for file in spare_files {
@@ -219,8 +220,8 @@ fn end_holders(wanted: &dataplane::Cleanup, is_removed: bool) -> Vec<PathBuf> {
         api.retain(|it| sockets::holder::end(it).is_ok());
     }
     // Sinks are of no use without their data plane, and a data plane that stays needs them.
-    let mut sinks = crate::sinks::places(instance);
-    sinks.retain(|place| is_removed && (wanted.dry_run || crate::sinks::end(place).is_ok()));
+    let mut sinks = agent::sinks::places(instance);
+    sinks.retain(|place| is_removed && (wanted.dry_run || agent::sinks::end(place).is_ok()));
     dns.into_iter().chain(api).chain(sinks).collect()
 }
 

@@ -27,12 +27,11 @@ use model::{NodeName, Sources};
 use topology::cluster::Mesh;
 use tracing_subscriber::filter::Targets;
 
-use crate::agent;
+use agent::Gossip;
 pub(crate) use args::{Command, command_line};
 use cluster_node::Managed;
 pub(crate) use given::Given;
 pub(crate) use outside::Outside;
-use workloads::agent::Gossip;
 
 /// Validated settings of the daemon. [`settings`] describes the fields that are named after a key.
 #[derive(Clone, Debug)]

@@ -21,7 +21,6 @@ use workloads::images::Images;
 
 use self::docker::Listeners;
 use self::supervisor::Process;
-use crate::agent;
 use crate::config::Config;
 use crate::shutdown;
 use crate::sockets::Sockets;

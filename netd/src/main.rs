@@ -1,17 +1,12 @@
-//! The node daemon: drivers and wiring. What to do is decided in `model` and `dataplane`.
+//! The node daemon: settings, sockets, and the wiring of the crates.
 #![forbid(unsafe_code)]
 
-mod agent;
 mod command;
 mod config;
 mod daemon;
-mod desired;
-mod document;
 mod logging;
 mod shutdown;
-mod sinks;
 mod sockets;
-mod topology_file;
 
 use std::process::ExitCode;
 

@@ -8,7 +8,7 @@ use topology::raw::Field;
 
 use super::settings::{Kind, SETTINGS, Setting};
 use super::{ConfigErrors, Given};
-use crate::document;
+use agent::document;
 
 /// Read when it exists and no other is named.
 const DEFAULT: &str = "/etc/netd/netd.toml";

@@ -3,11 +3,11 @@
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+use agent::Gossip;
 use cluster_node::Managed;
 use model::Port;
 use model::spec::Labels;
 use swim::{BadDiscovery, BadStore, Discovery};
-use workloads::agent::Gossip;
 
 use super::{Given, Source};
 

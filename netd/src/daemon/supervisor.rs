@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent::State;
 use anyhow::{Context as _, Result};
 use sd_notify::NotifyState;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::Notify;
 use tokio::time::{self, Interval};
 use tracing::warn;
-use workloads::agent::State;
 
-use crate::agent::{Request, Supervisor};
+use agent::{Request, Supervisor};
 
 /// All that can stop or reload the daemon.
 #[derive(Debug)]

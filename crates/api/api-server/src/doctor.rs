@@ -8,7 +8,7 @@ use super::refusal::Refusal;
 use super::{encryption, public_addresses, status};
 use crate::managed::problems;
 use crate::{Handle, ThisNode};
-use workloads::agent::{self, Unanswered};
+use agent::{self, Unanswered};
 
 /// Checks take as long as other nodes are waited for: they run beside everything else.
 pub(crate) async fn list(agent: &ThisNode) -> Result<Vec<Finding>, Refusal> {

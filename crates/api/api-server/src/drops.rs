@@ -11,7 +11,6 @@ use model::policy::node_identity;
 use super::names::{Names, protocol};
 use super::refusal::Refusal;
 use crate::Handle;
-use workloads::agent;
 
 /// The name of a node's processes in denials.
 pub(crate) const NODE: &str = "#node";

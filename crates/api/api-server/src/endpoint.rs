@@ -8,7 +8,7 @@ use super::lookup::{Named, find};
 use super::refusal::Refusal;
 use super::snapshot::{Snapshot, backend_state, is_on, values};
 use crate::Handle;
-use workloads::agent::Attached;
+use agent::Attached;
 
 /// Finds the endpoint that a request names. The name of a slot, as `web.1`, stands for the first endpoint of its task.
 pub(super) async fn named(agent: &Handle, wanted: &str) -> Result<Endpoint, Refusal> {

@@ -7,7 +7,7 @@ use super::digest::digest;
 use super::names::{Names, protocol};
 use super::refusal::Refusal;
 use crate::Handle;
-use workloads::agent::{self, Direction};
+use agent::{self, Direction};
 
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<Flow>, Refusal> {
     let mut flows = agent.live.flows().await?;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use agent::{Live, State};
 use cluster_node::Membership;
 use raft::Manager;
 use tokio::sync::{Notify, watch};
-use workloads::agent::{Live, State};
 use workloads::containers::Containers;
 use workloads::images::Images;
 

@@ -10,8 +10,8 @@ use super::digest::digest;
 use super::refusal::Refusal;
 use super::{encryption, endpoint};
 use crate::Handle;
+use agent::DrainError;
 use model::chain;
-use workloads::agent::DrainError;
 
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<Member>, Refusal> {
     let members = cluster(agent)?.members().await;

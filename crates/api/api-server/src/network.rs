@@ -13,7 +13,7 @@ use super::snapshot::{INGRESS, Snapshot, values};
 use crate::Handle;
 use crate::list_filter::ListFilter;
 use crate::this_node::manager;
-use workloads::agent::Applied;
+use agent::Applied;
 use workloads::containers::{Container, StoredNetwork, is_local};
 
 pub(crate) async fn list(

@@ -8,7 +8,7 @@ use topology::{FrontendKind, Published, Scope, Service, Topology};
 use super::refusal::Refusal;
 use super::snapshot::{Snapshot, wire_protocol};
 use crate::Handle;
-use workloads::agent::{Flow, FlowState};
+use agent::{Flow, FlowState};
 
 pub(crate) async fn list(agent: &Handle) -> Result<Vec<Port>, Refusal> {
     let mut snapshot = Snapshot::of(agent)?;

@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent::{Attached, Live, Unanswered};
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
-use workloads::agent::{Attached, Live, Unanswered};
 
 /// Longest wait for a new reading.
 const PATIENCE: Duration = Duration::from_millis(500);

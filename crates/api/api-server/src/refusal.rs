@@ -7,9 +7,9 @@ use control::command::{CommandError, CommandErrorKind};
 use raft::{NotDone, Unavailable};
 use runtime::{FilesError, VolumeError};
 
+use agent::{DrainError, Unanswered};
 use cluster_node::MembershipError;
 use model::chain;
-use workloads::agent::{DrainError, Unanswered};
 use workloads::containers::{ContainerError, NetworkError};
 use workloads::spec::BadSpec;
 

@@ -8,7 +8,7 @@ use topology::cluster::Wanted;
 
 use super::refusal::Refusal;
 use crate::Handle;
-use workloads::agent::State;
+use agent::State;
 
 /// Name of the ingress network.
 pub(super) const INGRESS: &str = model::NetworkName::INGRESS;

@@ -7,7 +7,7 @@ use super::encryption;
 use crate::readings::Kernel;
 use crate::refusal::Refusal;
 use crate::{Handle, ThisNode};
-use workloads::agent::{self, Attached, Unanswered};
+use agent::{self, Attached, Unanswered};
 
 /// Always returns a status: values that the kernel does not provide are omitted, and listed.
 pub(crate) async fn show(agent: &ThisNode) -> Result<Status, Refusal> {

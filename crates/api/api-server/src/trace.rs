@@ -9,7 +9,7 @@ use super::names::{Names, protocol};
 use super::refusal::Refusal;
 use super::snapshot::Snapshot;
 use crate::Handle;
-use workloads::agent::TraceOrigin;
+use agent::TraceOrigin;
 
 pub(super) mod start;
 

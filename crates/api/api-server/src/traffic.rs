@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use agent::TrafficSums;
 use api::TrafficRow;
-use workloads::agent::TrafficSums;
 
 use super::refusal::Refusal;
 use crate::Handle;
@@ -13,7 +13,7 @@ pub(crate) async fn list(agent: &Handle) -> Result<Vec<TrafficRow>, Refusal> {
     let closed = agent.live.traffic().await?;
     let state = agent.state.borrow().clone();
     let listing = tokio::task::spawn_blocking(move || match &state.topology {
-        Some(topology) => workloads::traffic::open(topology, &state.node),
+        Some(topology) => agent::traffic::open(topology, &state.node),
         None => Ok(TrafficSums::new()),
     });
     let open = listing.await.unwrap_or_else(|error| Err(error.into()));

@@ -11,7 +11,7 @@ use super::refusal::Refusal;
 use super::share::Shares;
 use super::snapshot::{Snapshot, backend_state, is_on, service_id, values, wire_protocol};
 use crate::Handle;
-use workloads::agent::BackendLoad;
+use agent::BackendLoad;
 
 /// Connections of the backends; `None` when the kernel could not be asked.
 type Loads = Option<BTreeMap<u32, BackendLoad>>;

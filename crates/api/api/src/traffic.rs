@@ -2,10 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The client of all connections to published ports.
-pub const OUTSIDE: &str = "(outside)";
-/// Both sides of the connections that have found no room, or whose task was gone before it had a name.
-pub const OTHER: &str = "(other)";
+pub use model::traffic::{OTHER, OUTSIDE};
 
 /// The TCP connections from one service to a port of another one, open ones included.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

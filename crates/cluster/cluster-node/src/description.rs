@@ -16,7 +16,7 @@ use tracing::warn;
 
 use super::NodeContext;
 use super::encryption::tunnel_end;
-use workloads::agent::State;
+use agent::State;
 
 const BILLION: u64 = 1_000_000_000;
 /// Time between two observations of the host's addresses and routes.
@@ -263,8 +263,8 @@ fn architecture() -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use agent::AssignedObject;
     use model::Failure;
-    use workloads::agent::AssignedObject;
 
     use super::*;
 

@@ -6,11 +6,11 @@ mod cluster;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent::State;
 use api::Event;
 use raft::Manager;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use workloads::agent::State;
 use workloads::events::Events;
 
 /// Time between two tests of the quorum, and the limit of each. An election is shorter.

@@ -7,7 +7,7 @@ use model::spec::Role;
 use super::state_dir::StateDir;
 use super::{MembershipError, NodeContext};
 use crate::encryption::Tunnel;
-use workloads::agent::DesiredState;
+use agent::DesiredState;
 use workloads::worker;
 
 /// Ends the tasks of a locked or failed membership, and removes its files. Returns the node's identifier, or 0 if it

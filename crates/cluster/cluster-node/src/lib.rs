@@ -65,12 +65,12 @@ use raft::Manager;
 use rpc::{Denied, LogEvent, LogQuery, MessageReceiver, Tls};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
+use agent::{DesiredState, Live, State};
 use description::Observed;
 use encryption::{Tunnel, TunnelKey};
 use member::Ending;
 use membership_state::MembershipState;
 use state_dir::StateDir;
-use workloads::agent::{DesiredState, Live, State};
 use workloads::containers::Containers;
 use workloads::images::Images;
 

@@ -11,8 +11,8 @@ use super::encryption::Tunnel;
 use super::member::{self, Ending, Member};
 use super::state_dir::StateDir;
 use super::{InitRequest, MembershipError, MembershipStatus, NodeContext, init, leaving};
+use agent::DesiredState;
 use model::chain;
-use workloads::agent::DesiredState;
 
 /// State of a node's membership. `docs/internals/control-plane.md` has the diagram of its changes.
 #[derive(Debug)]

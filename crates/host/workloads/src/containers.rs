@@ -55,12 +55,12 @@ use topology::LocalPart;
 use tracing::{error, warn};
 
 pub use self::backup::Repositories;
-use crate::agent::State;
 use crate::events::Events;
 use crate::host::{CONTAINERS, TASKS, lock, random, shim};
 use crate::images::Images;
 pub use crate::lifecycle::Stop;
 use crate::worker::{Assigned, Attachments};
+use agent::State;
 pub use archive::{Export, Import};
 pub(crate) use build_network::BuildNetwork;
 pub use container::{Container, OpenFiles};

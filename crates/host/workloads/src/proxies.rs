@@ -14,8 +14,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use topology::Topology;
 
-use crate::agent::AppliedTopology;
 use crate::host::lock;
+use agent::AppliedTopology;
 use link::{Inputs, Link};
 
 /// Time for the proxies to answer.

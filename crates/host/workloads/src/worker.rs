@@ -37,11 +37,11 @@ use tokio::time::{MissedTickBehavior, interval, sleep_until};
 use topology::{NAMESPACES, NodePart};
 use tracing::error;
 
-use crate::agent::{Live, State};
 use crate::events::Events;
 pub use crate::host::{TASKS, shim};
 use crate::images::Images;
 use crate::lifecycle::{Lifecycle, Owner, Request, Stop, Workload, driver};
+use agent::{Live, State};
 pub use assigned::Assigned;
 pub(crate) use assigned::Interruption;
 pub use attachments::Attachments;

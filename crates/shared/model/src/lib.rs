@@ -23,6 +23,7 @@ mod sources;
 pub mod spec;
 pub mod steering;
 pub mod subnet;
+pub mod traffic;
 mod vni;
 
 pub use balancing::{

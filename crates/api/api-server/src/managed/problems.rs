@@ -3,11 +3,11 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use agent::Unanswered;
 use api::ClusterProblem;
 use control::problems::{Isolation, Observations, Problem};
 use raft::Manager;
 use tokio::time::timeout;
-use workloads::agent::Unanswered;
 
 use super::timestamp;
 use crate::ThisNode;

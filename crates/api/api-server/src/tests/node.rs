@@ -15,11 +15,11 @@ use topology::raw;
 use crate::Handle;
 use crate::Parts;
 use crate::Server;
-use dns::server::Names;
-use workloads::agent::{
+use agent::{
     self, Applied, Attached, Audit, BackendLoad, Direction, DrainError, DrainRequest, Drop,
     Interface, Live, Load, Question, Sample, State, Transfer, Unanswered,
 };
+use dns::server::Names;
 use workloads::containers::Containers;
 use workloads::images::Images;
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use agent::AssignedObject;
 use api::{NodeApi as _, Verdict};
 use model::Failure;
-use workloads::agent::AssignedObject;
 
 use super::node::{Kernel, Node};
 

@@ -14,7 +14,7 @@ use super::super::refusal::Refusal;
 use super::super::snapshot::Snapshot;
 use super::{number, place};
 use crate::Handle;
-use workloads::agent::TraceOrigin;
+use agent::TraceOrigin;
 
 /// A port that clients are given for a while: any would do.
 const SOURCE_PORT: u16 = 40_000;

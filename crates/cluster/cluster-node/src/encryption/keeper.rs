@@ -17,7 +17,7 @@ use tunnel::{
 
 use super::process::{TunnelProcess, blocking};
 use crate::NodeContext;
-use workloads::agent::Applied;
+use agent::Applied;
 
 /// Interval at which process and device are looked at.
 const LOOK: Duration = Duration::from_secs(1);

@@ -12,8 +12,8 @@ use tunnel::inner_address;
 use crate::NodeContext;
 use crate::description::Observed;
 use crate::encryption::{Switches, Tunnel};
-use workloads::agent::DesiredState;
-use workloads::agent::Gossip;
+use agent::DesiredState;
+use agent::Gossip;
 
 pub(super) struct AgentInput {
     desired_state: DesiredState,

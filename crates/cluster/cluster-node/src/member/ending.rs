@@ -11,7 +11,7 @@ use tracing::error;
 
 use super::MemberTask;
 use crate::encryption::Tunnel;
-use workloads::agent::DesiredState;
+use agent::DesiredState;
 use workloads::images::blocking;
 use workloads::worker::with_namespace;
 

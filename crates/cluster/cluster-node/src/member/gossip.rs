@@ -7,7 +7,7 @@ use tracing::{error, warn};
 use super::MemberTask;
 use crate::NodeContext;
 use crate::state_dir::{GossipSettings, NodeRecord, StateDir, first_key};
-use workloads::agent::Gossip;
+use agent::Gossip;
 
 impl MemberTask {
     /// Uses the name that the managers have assigned: the host's, or that with a number if another node has it.

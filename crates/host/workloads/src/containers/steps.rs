@@ -16,12 +16,12 @@ use tracing::warn;
 
 use super::connection::{self, Connection};
 use super::{Container, Containers, Record, StartError, record};
-use crate::agent::State;
 use crate::description::merged;
 use crate::host::{lock, random};
 use crate::lifecycle::driver::{self, ATTACH_TIMEOUT, Image, Steps};
 use crate::lifecycle::{End, Lifecycle, Owner, Request, Restart, Status, Stop, Workload, defaults};
 use crate::spec::local_task;
+use agent::State;
 
 /// Timeout for the data plane to release a container's ports.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,7 +7,7 @@ use api::Event;
 use tokio::sync::watch;
 
 use super::Events;
-use crate::agent::State;
+use agent::State;
 
 /// Records the start of netd, and the problems and repairs of its agent, which logs them itself.
 pub async fn follow_agent(mut states: watch::Receiver<Arc<State>>, events: Events) {

@@ -17,9 +17,9 @@ use tokio::time::{sleep, sleep_until, timeout};
 use tracing::warn;
 
 use super::{Effect, Input, Lifecycle, Process, Request, Restart, Status, Step, defaults};
-use crate::agent::State;
 use crate::host::lock;
 use crate::images::Reservation;
+use agent::State;
 
 /// Timeout for a workload's network.
 pub(crate) const ATTACH_TIMEOUT: Duration = Duration::from_secs(30);

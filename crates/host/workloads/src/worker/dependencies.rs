@@ -8,7 +8,7 @@ use model::{BackendState, ServiceName};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::agent::State;
+use agent::State;
 
 /// Longest wait: a dependency may be down, and that is the task's own business.
 const LIMIT: Duration = Duration::from_secs(3);

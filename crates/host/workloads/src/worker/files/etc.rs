@@ -8,7 +8,7 @@ use model::spec::{Container, Process};
 use runtime::File;
 use tokio::sync::watch;
 
-use crate::agent::State;
+use agent::State;
 
 /// The address for `host-gateway`: the node's own. Only containers on the host's network run on a node without one.
 pub(crate) fn node_address(agent: Option<&watch::Receiver<Arc<State>>>) -> IpAddr {

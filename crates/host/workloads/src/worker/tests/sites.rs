@@ -16,7 +16,7 @@ use topology::cluster::{Cluster as Joined, Owner, join};
 use topology::record;
 
 use super::*;
-use crate::gateway;
+use agent::gateway;
 
 const NOW: Time = Time(1_000_000);
 
