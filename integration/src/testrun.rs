@@ -227,11 +227,7 @@ pub(crate) fn run(program: &SchedClassifier, packet: &Packet) -> Result<RunResul
 #[must_use]
 pub fn object() -> PathBuf {
     std::env::var_os(OBJECT_VARIABLE).map_or_else(
-        || {
-            let manifest = std::env::var_os("CARGO_MANIFEST_DIR")
-                .unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
-            PathBuf::from(manifest).join("../target/ebpf/netd.bpf.o")
-        },
+        || PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../target/ebpf/netd.bpf.o"),
         PathBuf::from,
     )
 }

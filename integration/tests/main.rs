@@ -26,7 +26,6 @@ mod gossip;
 mod host;
 mod icmp;
 mod inspect;
-mod instructions;
 mod isolation;
 mod kill;
 mod lab;
@@ -41,7 +40,6 @@ mod restart;
 mod routed;
 mod shares;
 mod sockets;
-mod stack;
 mod stale_sockets;
 mod takeover;
 mod tools;
@@ -58,9 +56,7 @@ fn every_file_is_a_module() {
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_stem().unwrap().to_str().unwrap();
-        // `programs` is a separate test program.
-        let is_compiled =
-            ["main", "programs"].contains(&name) || own.contains(&format!("\nmod {name};"));
+        let is_compiled = name == "main" || own.contains(&format!("\nmod {name};"));
         assert!(is_compiled, "add `mod {name};` to tests/main.rs");
     }
 }

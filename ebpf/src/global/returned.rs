@@ -1,5 +1,5 @@
 //! Return values packed into one register. Pure code, also compiled and tested in
-//! `integration/tests/programs`.
+//! `integration/programs`.
 
 use abi::{Action, DropReason, HeaderError, SegmentSize, TcpOption, Verdict};
 

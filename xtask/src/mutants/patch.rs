@@ -145,13 +145,13 @@ mod tests {
 
     #[test]
     fn patch_may_select_one_test_program() {
-        let text = "Breaks: the port\nTest: netd-integration/programs anything";
+        let text = "Breaks: the port\nTest: netd-programs/programs anything";
         let patch = Patch::parse("x.patch".into(), text).unwrap();
-        assert_eq!(patch.selection.package, "netd-integration");
+        assert_eq!(patch.selection.package, "netd-programs");
         assert_eq!(patch.selection.program.as_deref(), Some("programs"));
         assert_eq!(
             patch.selection.to_string(),
-            "netd-integration/programs anything"
+            "netd-programs/programs anything"
         );
     }
 

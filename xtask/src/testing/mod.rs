@@ -29,6 +29,9 @@ pub(crate) const INTEGRATION: &str = "netd-integration";
 /// Its test program with these tests.
 pub(crate) const NODES: &str = "nodes";
 
+/// The package with the tests of the eBPF programs.
+pub(crate) const PROGRAM_TESTS: &str = "netd-programs";
+
 /// The skips that do not fail with `CI=true`.
 const ALLOWED_SKIPS: &str = ".config/skips.txt";
 

@@ -12,7 +12,7 @@ use crate::object;
 use crate::process::say;
 use crate::setup::Toolchain;
 use crate::testing::suite::{self, Suite};
-use crate::testing::{INTEGRATION, NODES, Tally};
+use crate::testing::{INTEGRATION, NODES, PROGRAM_TESTS, Tally};
 use crate::workspace::Workspace;
 
 use super::image::Image;
@@ -42,7 +42,12 @@ type Program = (
 
 /// The tests to run.
 const PROGRAMS: &[Program] = &[
-    ("instructions", INTEGRATION, NODES, &["instructions::"]),
+    (
+        "instructions",
+        PROGRAM_TESTS,
+        "programs",
+        &["instructions::"],
+    ),
     (
         "dataplane",
         "netd-dataplane",
@@ -114,7 +119,7 @@ const PROGRAMS: &[Program] = &[
         NODES,
         &["encrypted_by_the_kernel"],
     ),
-    ("programs", INTEGRATION, "programs", &["random_packets"]),
+    ("programs", PROGRAM_TESTS, "programs", &["random_packets"]),
 ];
 
 /// Whether `filter` selects a test program, by its package or label.

@@ -17,6 +17,7 @@ mod direct_return;
 mod distribution;
 mod executed;
 mod headers;
+mod instructions;
 mod interleavings;
 mod known_issues;
 mod oracle;
@@ -26,6 +27,7 @@ mod rng;
 mod runner;
 mod samples;
 mod simulation;
+mod stack;
 mod tracing;
 mod traffic;
 

@@ -203,7 +203,7 @@ fn kernel() -> String {
 }
 
 fn file() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../ebpf/instructions.toml")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ebpf/instructions.toml")
 }
 
 fn read() -> Result<Record> {

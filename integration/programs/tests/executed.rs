@@ -57,7 +57,7 @@ fn executed_instructions_have_not_grown() -> Result<()> {
 }
 
 fn file() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../ebpf/executed.toml")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ebpf/executed.toml")
 }
 
 fn write(record: &Record) -> Result<()> {
