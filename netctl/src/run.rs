@@ -32,7 +32,6 @@ mod gossip;
 mod host;
 mod image;
 mod input;
-mod lifts;
 mod line;
 mod login;
 mod logs;

@@ -93,7 +93,7 @@ async fn join(
     token: String,
     received: watch::Sender<Received>,
 ) -> Result<()> {
-    let (credentials, _) = rpc::join(&manager, &token.parse()?, rpc::Candidate::default()).await?;
+    let credentials = rpc::join(&manager, &token.parse()?, rpc::Candidate::default()).await?;
     let tls = Tls::new(&credentials)?;
 
     let description = Description {

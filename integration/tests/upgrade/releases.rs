@@ -28,7 +28,7 @@ const MANAGERS: [&str; 3] = ["n1", "n2", "n3"];
 const MARKER: &str = "confidential";
 
 /// The commit of the release before.
-const COMMIT: &str = "d960d7fb";
+const COMMIT: &str = "04d2cbe4";
 
 /// `release N` writes the files of a stack whose service has a relative directory and a port.
 const STACK: &str = r#"
@@ -40,7 +40,7 @@ const STACK: &str = r#"
 /// With containers of a service on an encrypted network, a standalone container on each node, a service
 /// with a named volume and one that its image declares, and a stack with a tie and two releases.
 #[test]
-fn rolling_upgrade_from_d960d7fb() -> Result<()> {
+fn rolling_upgrade_from_04d2cbe4() -> Result<()> {
     let Some(mut lab) = old_cluster()? else {
         return Ok(());
     };
@@ -119,7 +119,7 @@ fn start_stack(lab: &Lab) -> Result<()> {
     .map(drop)
 }
 
-/// The constraint has become a tie, the previous revision a release, and the port's clients a rule.
+/// The stack still has its tie, its earlier release, and the rule of its port.
 fn check_stack(lab: &Lab) -> Result<()> {
     let script = r#"
         soon eval '[ "$(wiki "{{len .Spec.Task.Placement.Constraints}}")" = 0 ]'
@@ -191,7 +191,8 @@ fn upgrade_under_load(lab: &mut Lab) -> Result<()> {
     lab.wait_tasks("web", 6)?;
     let tasks = running_tasks(lab)?;
     let published = SocketAddr::new(lab.vtep("n5")?, 8080);
-    // A firewall that denies by default, and has no rule for the published port.
+    // The bypass has to outlast the upgrade: the firewall denies by default, and has no rule for the published port.
+    lab.netctl("n1", &["port", "firewall", "bypass", "8080"])?;
     let nodes = lab
         .nodes()
         .into_iter()
@@ -202,12 +203,16 @@ fn upgrade_under_load(lab: &mut Lab) -> Result<()> {
          ct state established,related accept; iifname != eth0 accept; ip saddr {{ {nodes} }} accept; }}; }}"
     );
     command::run_inside(&lab.namespace("n5"), "nft", &[&rules])?;
+    let wait_for_bypass = |lab: &Lab| {
+        wait::until(TIMEOUT, "n5 has the record of bypasses", || {
+            let doctor = lab.ask("n5", "doctor");
+            doctor.is_ok_and(|findings| findings.to_string().contains("web bypasses nftables"))
+        })
+    };
+    wait_for_bypass(lab)?;
     let clients = clients(&lab.namespace("client"), published)?;
     let writes = Writes::during(lab, &MANAGERS, upgrade)?;
-    wait::until(TIMEOUT, "n5 has the record of bypasses", || {
-        let doctor = lab.ask("n5", "doctor");
-        doctor.is_ok_and(|findings| findings.to_string().contains("web bypasses nftables"))
-    })?;
+    wait_for_bypass(lab)?;
     stop(clients)?;
     lab.netctl("n1", &["port", "firewall", "obey", "8080"])?;
     let fetch = [

@@ -83,11 +83,11 @@ fn cluster_of_the_first_release_opens_complete() -> Result<()> {
     lab.down()
 }
 
-/// Both clusters have the stack `shop`, with a secret, a config, an encrypted network and a volume on n3. Format 7 has no
-/// record of that volume. That of 0.9.0 also has the stack `blog`, whose volume was moved. They share one lab's name, so
-/// they cannot run side by side.
+/// All clusters have the stack `shop`, with a secret, a config, an encrypted network and a volume on n3. Format 7 has no
+/// record of that volume. Those of 0.9.0 and 0.10.0 also have the stack `blog`, whose volume was moved. They share one
+/// lab's name, so they cannot run side by side.
 #[test]
-fn clusters_of_formats_7_and_8_open_with_their_volumes() -> Result<()> {
+fn clusters_of_formats_7_to_9_open_with_their_volumes() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
@@ -96,16 +96,31 @@ fn clusters_of_formats_7_and_8_open_with_their_volumes() -> Result<()> {
         (8080, "/etc/app.conf", "two=2"),
         (8081, "/data/row", "kept"),
     ];
-    open_stacks("e471fd4", &shop).context("0.8.0")?;
+    open_stacks("e471fd4", &shop).context("0.8.0")?.down()?;
     let blog = [
         (8083, "/run/secrets/pass", "second"),
         (8083, "/pages/row", "moved"),
     ];
-    open_stacks("704444d5", &[&shop[..], &blog].concat()).context("0.9.0")
+    let both = [&shop[..], &blog].concat();
+    open_stacks("704444d5", &both).context("0.9.0")?.down()?;
+    let unnamed = [(8084, "/state/row", "unnamed")];
+    let lab = open_stacks("d960d7fb", &[&both[..], &unnamed].concat()).context("0.10.0")?;
+    check_migration(&lab)?;
+    lab.down()
+}
+
+/// The cluster of 0.10.0 also has backups, a port with a list of clients, and a previous revision of `blog`.
+fn check_migration(lab: &Lab) -> Result<()> {
+    let script = r"
+        netctl port ls | grep '^8084/tcp.*0.0.0.0/1'
+        netctl port ls | grep '^8080/tcp.*bypass'
+        { netctl backup status 2>&1 || true; } | grep 'release 0.10.0 has sent workers the password'
+        netctl stack history blog | grep '^ *2 '";
+    crate::cluster::run_in(lab, script).map(drop)
 }
 
 /// Starts all nodes on the files of a commit. Its services answer a request with the file that it names.
-fn open_stacks(commit: &str, files: &[(u16, &str, &str)]) -> Result<()> {
+fn open_stacks(commit: &str, files: &[(u16, &str, &str)]) -> Result<Lab> {
     let mut lab = Lab::up(Spec {
         mode: Mode::Cluster { managers: 2 },
         ..Spec::new("fy", 3)
@@ -129,7 +144,7 @@ fn open_stacks(commit: &str, files: &[(u16, &str, &str)]) -> Result<()> {
         let format = super::releases::format(&lab, "n2");
         format.is_ok_and(|format| format == u64::from(Format::NEWEST.number()))
     })?;
-    lab.down()
+    Ok(lab)
 }
 
 /// Whether `now` is `then`, but for added fields.

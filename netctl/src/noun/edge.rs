@@ -44,9 +44,6 @@ impl Row for FloatingAddress {
             cell::shorten(cell::text(&self.notes.join("; ")), width),
             if self.has_all_ports {
                 "all".to_owned()
-            } else if self.services.is_empty() {
-                // A manager of 0.10.0 names only ports.
-                cell::shorten(cell::list(&self.ports), width)
             } else {
                 cell::shorten(cell::list(&self.services), width)
             },

@@ -140,7 +140,7 @@ impl Shown for StackHistory {
                 reason: "the update of shop_web has failed".to_owned(),
                 is_current: true,
             }],
-            ties: Some(vec![api::Tie::default()]),
+            ties: vec![api::Tie::default()],
             name: "shop".to_owned(),
             holder: Some("ann@laptop, process 4711".to_owned()),
             held_since: Some(SystemTime::UNIX_EPOCH.into()),

@@ -66,10 +66,7 @@ pub(super) async fn execute(
                 .ok_or(Failure::ChecksFailed)
         }
         BackupVerb::Ls { volume, list } => {
-            let mut all = client.list_backups(volume.clone()).await?;
-            // A manager of 0.10.0 lists all.
-            all.retain(|it| volume.as_ref().is_none_or(|name| it.name == *name));
-            print::rows(&all, &list, out)
+            print::rows(&client.list_backups(volume).await?, &list, out)
         }
         BackupVerb::Now { names, detach } => now(client, names, detach, out).await,
         BackupVerb::Check { quick } => {

@@ -12,7 +12,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(20);
 /// Pause after a look, as a multiple of its duration: a service with many tasks changes all the time, and would keep a manager busy.
 const PAUSE_FACTOR: u32 = 3;
 const MAX_PAUSE: Duration = Duration::from_secs(2);
-/// Pause after a failed request, as during an election, or to a manager of 0.10.0, which cannot wait for changes.
+/// Pause after a failed request, as during an election.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Some objects of one kind.

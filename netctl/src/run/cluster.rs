@@ -186,11 +186,10 @@ async fn leave(client: &Client, force: bool) -> Result<Vec<String>, Failure> {
 async fn update(client: &Client, spec: &ClusterSpec) -> Result<Reference, ClientError> {
     let update = async || {
         let cluster = client.membership().await?.cluster;
-        let (version, format) = cluster.map_or((0, 0), |cluster| (cluster.version, cluster.format));
+        let version = cluster.map_or(0, |cluster| cluster.version);
         let mut spec = spec.clone();
-        // `--encrypted=false` also keeps encryption from beginning. In format 9 it never does, and managers of 0.10.0
-        // refuse the field.
-        if spec.encrypted == Some(false) && format >= 10 {
+        // `--encrypted=false` also keeps encryption from beginning.
+        if spec.encrypted == Some(false) {
             spec.auto_encryption = Some(false);
         }
         client.update_cluster(&Change { version, spec }).await

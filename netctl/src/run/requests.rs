@@ -45,7 +45,7 @@ pub(super) async fn show(
     Ok(())
 }
 
-/// Points from the table of connections to that of requests, if there are routes. A manager of an earlier release has none.
+/// Points from the table of connections to that of requests, if there are routes.
 pub(super) async fn hint(client: &Client) {
     let routes = client.http_routes(None).await;
     if routes.is_ok_and(|all| !all.routes.is_empty()) {

@@ -138,7 +138,6 @@ async fn create(client: &Client, args: Create) -> Result<(String, Reach), Client
     if has_login {
         add_login(&mut spec);
     }
-    super::lifts::adapt(client, [&mut spec.labels].into_iter()).await?;
     let id = accepted(client.create_service(&spec).await?);
     Ok((id, Reach::of_creation(&spec)))
 }
@@ -163,7 +162,6 @@ async fn update(client: &Client, update: &Update) -> Result<(String, Reach, bool
         if update.has_image() {
             image::pin(client, &mut spec, before).await?;
         }
-        super::lifts::adapt(client, [&mut spec.labels].into_iter()).await?;
         reach = Reach::of_update(&service.spec, &spec);
         let change = Change { version, spec };
         client.update_service(&service.id, &change).await

@@ -307,18 +307,6 @@ async fn roll_back(
             "another deploy or rollback of {name} has finished meanwhile, which this rollback would undo: see `netctl stack history {name}`"
         )));
     }
-    // A manager of 0.10.0 would ignore the number.
-    if to.is_some()
-        && client
-            .stack_history(&name, false)
-            .await?
-            .releases
-            .is_empty()
-    {
-        return Err(Failure::Over(format!(
-            "this manager has no numbered releases of {name}, so --to cannot select a release: see `netctl stack history {name}`"
-        )));
-    }
     let before = Snapshot::read(client, &name).await?;
     let report = client
         .roll_back_stack(&name, Some(hold.clone()), waiting.force, to)

@@ -14,7 +14,7 @@ use crate::setup::Toolchain;
 use crate::workspace::Workspace;
 
 /// The commit of the release before.
-const RELEASE: &str = "d960d7fb";
+const RELEASE: &str = "04d2cbe4";
 /// The directory with `COMMIT/target/debug` of that release, for the test.
 pub(super) const VARIABLE: &str = "NETD_TEST_EARLIER";
 /// The name of the test that uses it, without the commit.

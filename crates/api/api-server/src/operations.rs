@@ -22,9 +22,8 @@ use crate::image::{
 };
 use crate::local::alter::{
     changes as container_changes, commit as commit_container, connect as connect_container,
-    disconnect as disconnect_container, export as export_container, limit as limit_container,
-    rename as rename_container, set_restart_policy, size as container_size,
-    update as update_container,
+    disconnect as disconnect_container, export as export_container, rename as rename_container,
+    set_restart_policy, size as container_size, update as update_container,
 };
 use crate::local::backup::serve as node_backup;
 use crate::local::files::{

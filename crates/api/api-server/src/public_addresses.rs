@@ -18,7 +18,7 @@ pub(crate) fn created(agent: &Handle, node: Id) -> Entered {
         Some(Joined {
             node,
             address,
-            encrypts_all: Some(state.cluster()?.spec.encrypts_with(address)),
+            encrypts_all: state.cluster()?.spec.encrypts_with(address),
         })
     });
     let unknown = || Entered {
@@ -36,7 +36,7 @@ pub(crate) fn joined(agent: &Handle, joined: Joined) -> Entered {
     };
     let address = joined.address;
     match (joined.encrypts_all, &agent.membership) {
-        (Some(true), Some(membership)) => {
+        (true, Some(membership)) => {
             let port = membership.settings().tunnel_port;
             let reason = if is_public(address) {
                 ", as it does by default with public addresses"
@@ -47,7 +47,7 @@ pub(crate) fn joined(agent: &Handle, joined: Joined) -> Entered {
                 "The cluster encrypts all networks{reason}. Keep port {port}/udp open between all nodes."
             ));
         }
-        (Some(false), _) if is_public(address) => entered.warnings.push(format!(
+        (false, _) if is_public(address) => entered.warnings.push(format!(
             "warning: the address {address} is public, and the cluster does not encrypt all networks, so others may \
              read and forge traffic between nodes: run `netctl cluster update --encrypted` on a manager"
         )),

@@ -264,7 +264,7 @@ pub struct ClusterRestore {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeBackup {
-    /// The location. A worker gets its password only in format 9.
+    /// The location. Only a manager gets its password, to read backups of format 9.
     pub repository: RepositoryAccess,
     /// The keys for the work, by the paths of their repositories.
     #[serde(default)]

@@ -27,7 +27,7 @@
 //! A `name` is a name, an ID, or the beginning of an ID. The types of the table are exported here for its other users.
 //!
 //! Lists have filters, and an object has to pass all that are stated. A `label` is `NAME=VALUE`. With a `prefix`, the object's name or ID
-//! begins with one of the values. A node of 0.10.0 ignores the filters that it does not know.
+//! begins with one of the values.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -38,8 +38,8 @@ pub use serde_json::Value;
 pub use crate::cluster::{
     Attaching, Authority, Backup, Change, ClusterSpec, Data, DataSpec, Entered, Founding,
     JoinTokens, Joining, LogEvent, LogQuery, Membership, NetworkChange, NetworkSpec, Node,
-    NodeSpec, Reference, References, Resources, Restoring, Role, Scale, Service, ServiceSpec,
-    Succession, Task, UnlockKey,
+    NodeSpec, Reference, References, Restoring, Role, Scale, Service, ServiceSpec, Succession,
+    Task, UnlockKey,
 };
 pub use crate::cluster::{Canaries, CanaryOptions, CanaryStart};
 pub use crate::{
@@ -474,8 +474,6 @@ macro_rules! operations {
         /// Gives it another restart policy.
         fn set_restart_policy(path name: &'a str, param restart: RestartPolicy, option max_restarts: u64) -> json Container
             = POST "/containers/{name}/restart-policy" Long;
-        /// Gives it other limits, for netctl of 0.10.0. Reservations are ignored.
-        fn limit_container(path name: &'a str, json limits: &'a Resources) -> json Container = POST "/containers/{name}/limits" Long;
         /// Gives a container other limits and cgroup settings, at once if it runs.
         fn update_container(path name: &'a str, json update: &'a ContainerUpdate) -> json Accepted
             = POST "/containers/{name}/update" Long;

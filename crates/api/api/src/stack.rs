@@ -126,9 +126,9 @@ pub struct StackHistory {
     /// Its releases, the oldest first.
     #[serde(default)]
     pub releases: Vec<StackRelease>,
-    /// The directories that its present and removed services have on single nodes; `null` from a manager of release 0.10.0.
+    /// The directories that its present and removed services have on single nodes.
     #[serde(default)]
-    pub ties: Option<Vec<Tie>>,
+    pub ties: Vec<Tie>,
 }
 
 /// The result of one deploy.

@@ -16,7 +16,6 @@ use control::{
     Assignment, EncryptionSnapshot, GossipKey, HeartbeatPeriod, Node, NodeState, Origin,
     StandaloneContainer,
 };
-use formats::Format;
 use model::Id;
 use model::spec::Role;
 use raft::{Manager, Member, NodeReport, NotDone};
@@ -240,7 +239,7 @@ impl NodeSession<'_> {
     async fn answer_heartbeat(&mut self) -> Result<(), Error> {
         self.answered = Instant::now();
         let period = HeartbeatPeriod::of(&self.manager.state());
-        let answer = if period != self.period && self.has_format_10() {
+        let answer = if period != self.period {
             self.period = period;
             FromManager::Period(period)
         } else {
@@ -255,10 +254,6 @@ impl NodeSession<'_> {
             Some(report) => self.report(report).await,
             None => Ok(()),
         }
-    }
-
-    fn has_format_10(&self) -> bool {
-        self.sender.format() >= Format::new(10)
     }
 
     /// Keeps the session open while a long decision leaves the leader's queue full: in a new one the node would send all its
@@ -445,8 +440,8 @@ impl NodeSession<'_> {
             .filter(|sent| sent.has_networks_of(&next));
         let message = match sent.map(|sent| sent.keys_to(&next)) {
             Some(None) => return Ok(()),
-            Some(Some(difference)) if self.has_format_10() => FromManager::Keys(difference),
-            Some(Some(_)) | None => FromManager::Encryption(next.to_encryption()),
+            Some(Some(difference)) => FromManager::Keys(difference),
+            None => FromManager::Encryption(next.to_encryption()),
         };
         self.sender.send(&message).await
     }

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use control::ca::JoinToken;
 use control::{JoinObstacle, JoiningEnd};
-use formats::Format;
 use model::spec::{Availability, Role};
 use model::{Id, chain};
 use rpc::{Candidate, Credentials, Denied};
@@ -65,8 +64,8 @@ pub struct Joined {
     pub node: Id,
     /// The address that the node advertises.
     pub address: IpAddr,
-    /// Whether the cluster encrypts all networks; `None` in format 9, in which managers do not tell.
-    pub encrypts_all: Option<bool>,
+    /// Whether the cluster encrypts all networks.
+    pub encrypts_all: bool,
 }
 
 /// A certificate, with the circumstances of its issue.
@@ -76,7 +75,7 @@ struct Issued {
     manager: String,
     addresses: Addresses,
     /// As in [`Joined`].
-    encrypts_all: Option<bool>,
+    encrypts_all: bool,
 }
 
 pub(super) async fn join(
@@ -193,12 +192,12 @@ async fn ask(
         let end = SocketAddr::new(end.address, end.port);
         return Err(MembershipError::TunnelPortClosed { manager, end });
     }
-    let (credentials, format) = answer?;
+    let credentials = answer?;
     Ok(Issued {
         credentials,
         manager,
         addresses,
-        encrypts_all: (format >= Format::new(10)).then_some(end.is_reached),
+        encrypts_all: end.is_reached,
     })
 }
 
@@ -230,7 +229,7 @@ async fn apply(
     request: &JoinRequest,
     manager: &str,
     end: JoiningEnd,
-) -> Result<(Credentials, Format), MembershipError> {
+) -> Result<Credentials, MembershipError> {
     let candidate = Candidate {
         availability: request.availability,
         end: Some(end),

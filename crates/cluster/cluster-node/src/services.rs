@@ -249,11 +249,11 @@ fn has_manager(state: &State, node: Id) -> bool {
     node.is_some_and(|it| it.role == Role::Manager)
 }
 
-/// Refuses a further node beyond the limit. Nodes of format 9 have gateway blocks for 512.
+/// Refuses a further node beyond the limit.
 fn check_room(state: &State) -> Result<(), Denied> {
-    let limit = if state.has_format_10() { 16_384 } else { 512 };
-    if state.node_count() as u64 >= limit {
-        return Err(Denied::Full(limit));
+    const MAX_NODES: u64 = 16_384;
+    if state.node_count() as u64 >= MAX_NODES {
+        return Err(Denied::Full(MAX_NODES));
     }
     Ok(())
 }
@@ -267,16 +267,11 @@ mod tests {
     #[test]
     fn the_node_beyond_the_limit_is_refused_with_its_number() {
         let mut draft = Draft::new(&State::default(), workloads::host::now(), 0);
-        for number in 1..=512 {
+        for number in 1..=16_384 {
             check_room(&draft).unwrap();
             add_node(&mut draft, Id::new(number), Role::Worker).unwrap();
         }
         let refusal = check_room(&draft).unwrap_err().to_string();
-        assert_eq!(refusal, "a cluster can have at most 512 nodes");
-        let mut state = State::default();
-        let mut transaction = draft.finish().unwrap();
-        transaction.format = Some(Format::NEWEST);
-        state.apply(transaction, 1).unwrap();
-        check_room(&state).unwrap();
+        assert_eq!(refusal, "a cluster can have at most 16384 nodes");
     }
 }

@@ -49,9 +49,6 @@ impl Owed {
 ///
 /// Returns whether the problems had exactly their records already. Then no further call is needed until a problem or a record changes.
 pub fn record(draft: &mut Draft, problems: &[Problem], not_before: Time) -> bool {
-    if !draft.has_format_10() {
-        return false;
-    }
     let (state, now) = (draft.base().clone(), draft.time());
     let mut open = open_records(&state);
     let mut changed = Vec::new();

@@ -51,7 +51,7 @@ impl Assignment {
     #[must_use]
     pub fn of(state: &State, node: Id) -> Self {
         let mut all = Self::default();
-        if state.has_format_10() && state.get(node).is_some_and(is_manager) {
+        if state.get(node).is_some_and(is_manager) {
             all.0 = state.unserved().clone();
         }
         let mut needed = BTreeSet::from([(Node::KIND, node), (Edge::KIND, Edge::ID)]);
@@ -61,7 +61,7 @@ impl Assignment {
             if is_assigned(task) {
                 needed.extend(needs(task));
                 all.add(task);
-            } else if state.has_format_10() && task.status.state.has_ended() {
+            } else if task.status.state.has_ended() {
                 needed.insert((Service::KIND, task.service));
             }
         }
@@ -238,7 +238,7 @@ impl Assignment {
         let Some(node) = self.all::<Node>().next() else {
             return edge::Edge::default();
         };
-        // A cluster of format 9 may have stored none.
+        // The first assignment may be without one.
         let empty = Edge::empty();
         let all = self.get::<Edge>(Edge::ID).map_or(&empty, AsRef::as_ref);
         let addresses = all.addresses.iter().map(|(address, it)| {
@@ -255,8 +255,6 @@ impl Assignment {
                 interface: it.interface.clone(),
                 exclusion: exclusion.map(str::to_owned),
                 move_term: moved.map_or(0, |(_, term)| term),
-                ports: it.ports.clone(),
-                places: it.places.clone(),
                 forwards: it.forwards.clone(),
             };
             (*address, floating)
@@ -394,7 +392,9 @@ mod tests {
                 .difference_to(&Assignment::of(&world.state, Id::new(1)))
                 .unwrap(),
         );
-        assert_eq!(keys(&known), [(Kind::Node, Id::new(1))]);
+        // The last node of a service without a serving task keeps that service.
+        let expected = [(Kind::Node, Id::new(1)), (Kind::Service, Id::new(10))];
+        assert_eq!(keys(&known), expected);
     }
 
     #[test]

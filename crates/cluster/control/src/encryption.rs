@@ -22,7 +22,7 @@ pub struct Encryption {
     pub networks: BTreeSet<u32>,
     /// All nodes that can encrypt; none while no network needs them.
     pub nodes: Vec<EncryptingNode>,
-    /// Whether the eBPF programs may attach to the tunnel's device. Nodes of 0.10.0 wait for `true`.
+    /// Only nodes of 0.11.0 read this. They attach the eBPF programs to the tunnel's device if it is `true`.
     #[serde(default)]
     pub is_native: bool,
 }

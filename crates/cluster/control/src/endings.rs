@@ -106,8 +106,7 @@ fn note_ending(draft: &mut Draft, task: &Task) {
         },
     };
     let service = draft.get::<Service>(id);
-    if draft.has_format_10() && service.is_some_and(|service| is_unexpected(service, &task.status))
-    {
+    if service.is_some_and(|service| is_unexpected(service, &task.status)) {
         continue_series(&mut endings, task);
     }
     if task.status.state != TaskState::Complete {

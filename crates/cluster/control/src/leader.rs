@@ -26,7 +26,7 @@ use crate::time::Time;
 use crate::timers::Timers;
 use crate::updater::Updater;
 use crate::upgrade;
-use crate::{backups, format9, releases, runs};
+use crate::{backups, releases, runs};
 
 /// The decisions of one leader during its term. A new leader starts with a new value, which checks the whole state
 /// once, and so does a leader after a refused transaction.
@@ -172,11 +172,9 @@ impl Leader {
         let changed = std::mem::take(&mut self.changed);
         let mut draft = Draft::with_changes(state, (now, random), changed);
         rewind::decide(&mut draft);
-        if state.has_format_10() && !std::mem::replace(&mut self.has_migrated, true) {
-            format9::migrate_ties(&mut draft);
-            format9::takeover::migrate(&mut draft);
-            format9::addresses::migrate(&mut draft);
-            crate::restrictions::firewall::begin(&mut draft);
+        // A leader of 0.11.0 raises the format and migrates in two steps, and may have ended between them.
+        if !std::mem::replace(&mut self.has_migrated, true) {
+            upgrade::migrate(&mut draft);
         }
         self.nodes.decide(&mut draft);
         upgrade::decide(&mut draft);

@@ -108,7 +108,7 @@ pub use settled::is_settled;
 pub use state::{Change, Event, FindError, Key, Refusal, State, Sum, Transaction};
 pub use template::{BadTemplate, Facts, Files};
 pub use time::Time;
-pub use upgrade::held_back_by;
+pub use upgrade::{held_back_by, raise_to_floor};
 pub use volumes::claim::{ScopeLabel, device_of, is_shared_device};
 pub use volumes::unnamed::{keeps_unnamed, may_have, passes_on};
 pub use volumes::usage::VolumeUsers;

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use model::Id;
 
 use crate::draft::Draft;
-use crate::format9;
 use crate::object::{Task, TaskState, TaskStatus};
 use crate::state::State;
 use crate::time::Time;
@@ -74,7 +73,6 @@ impl Reports {
             }
             if reported.state == TaskState::Running || !reported.directories.is_empty() {
                 ties::note(draft, &task, &reported.directories);
-                format9::note_directories(draft, &task);
             }
             unnamed::note(draft, task.service, &reported.unnamed_volumes) || is_newer
         });

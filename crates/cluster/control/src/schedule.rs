@@ -94,11 +94,6 @@ impl Schedule {
             .then_some("the zone in the schedule takes the place of the label's")
     }
 
-    /// Whether a leader of 0.10.0 would find no next time for an expression, and so end the schedule.
-    pub(crate) fn needs_format_10(expression: &str) -> bool {
-        split_zone(expression).0.is_some() || interval(expression.trim()).is_some()
-    }
-
     /// Becomes another schedule. An equal one keeps the time that is due.
     pub(crate) fn replace(&mut self, by: Self) {
         if (&self.expression, &self.zone) != (&by.expression, &by.zone) {

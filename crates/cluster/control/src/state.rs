@@ -139,15 +139,10 @@ impl State {
         self.format
     }
 
-    /// Whether the cluster can store ties, rules of ports and releases.
-    #[must_use]
-    pub fn has_format_10(&self) -> bool {
-        self.format >= Format::new(10)
-    }
-
-    /// Raises older data to [`Format::FLOOR`] outside of a log, for a restore or a forced new cluster.
-    pub fn raise_to_floor(&mut self) {
-        self.format = self.format.max(Format::FLOOR);
+    /// Declares the format of data that a test has built.
+    #[cfg(test)]
+    pub(crate) const fn set_format(&mut self, format: Format) {
+        self.format = format;
     }
 
     /// Kind and identifier of all objects.
@@ -277,8 +272,8 @@ impl State {
 
     /// The value of [`Meta::same_spec_since`] after a change.
     fn same_spec_since(&self, before: Option<&Object>, after: &Object) -> u64 {
-        // Managers of 0.10.0 lack the field, and all managers must have the same state.
-        let is_recorded = self.has_format_10();
+        // Format 9 lacks the field, and a replay of its log must give the same state as its snapshot.
+        let is_recorded = self.format >= Format::new(10);
         before
             .filter(|before| is_recorded && before.has_spec_of(after))
             .map_or(0, |before| *before.meta().versions_of_spec().start())

@@ -1,6 +1,5 @@
 //! Reads the record of `netctl migrate`.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use model::spec::{
@@ -8,19 +7,14 @@ use model::spec::{
 };
 
 use crate::constraint::meets;
-use crate::format9;
 use crate::object::{Node, Takeover};
 use crate::state::State;
 
 impl State {
-    /// The record, also where format 9 has it as labels.
+    /// The record of the takeover, if one has begun.
     #[must_use]
-    pub fn takeover(&self) -> Option<Cow<'_, TakeoverRecord>> {
-        match self.all::<Takeover>().next() {
-            Some(takeover) => Some(Cow::Borrowed(&takeover.record)),
-            None if self.has_format_10() => None,
-            None => format9::takeover::read(self).map(Cow::Owned),
-        }
+    pub fn takeover(&self) -> Option<&TakeoverRecord> {
+        Some(&self.all::<Takeover>().next()?.record)
     }
 
     /// The claims at the time of that record.
@@ -45,14 +39,10 @@ impl State {
             .is_some_and(|record| record.returning.contains(volume))
     }
 
-    /// The entry of a service that has come from the swarm. In format 9 its spec has the same effects.
+    /// The entry of a service that has come from the swarm.
     #[must_use]
     pub fn moved(&self, spec: &ServiceSpec) -> Option<&MovedService> {
-        self.all::<Takeover>()
-            .next()?
-            .record
-            .services
-            .get(spec.name.as_str())
+        self.takeover()?.services.get(spec.name.as_str())
     }
 
     /// The nodes to which a takeover has pinned a service.

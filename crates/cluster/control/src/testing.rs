@@ -55,7 +55,7 @@ pub(crate) fn visited_nodes(work: impl FnOnce()) -> usize {
 /// A state without objects, as a leader has raised it.
 pub(crate) fn empty_state() -> State {
     let mut state = State::default();
-    state.raise_to_floor();
+    state.set_format(formats::Format::FLOOR);
     state
 }
 
@@ -87,6 +87,13 @@ impl World {
             return Vec::new();
         };
         self.state.apply(transaction, self.index).unwrap()
+    }
+
+    /// Declares the state to be data of format 9, and has a new leader raise it.
+    pub(crate) fn raise_from_format_9(&mut self) {
+        self.state.set_format(formats::Format::new(9));
+        self.lead();
+        assert_eq!(self.state.format(), formats::Format::FLOOR);
     }
 
     /// Commits the first decision of a new leader.

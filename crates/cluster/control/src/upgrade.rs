@@ -9,19 +9,32 @@ use std::sync::Arc;
 use formats::Format;
 
 use crate::draft::Draft;
+use crate::format9;
 use crate::object::Node;
+use crate::restrictions::firewall;
 use crate::state::{State, Transaction};
 use crate::time::Time;
 
 /// The transaction that raises older data. Node records do not hold it back: a node with an older release gets no
 /// session, so its record would never change.
-pub(crate) fn raise_to_floor(state: &State, now: Time, random: u128) -> Option<Transaction> {
+///
+/// The same transaction migrates the data, so that no command sees the floor's format with older records. `random` is a
+/// random number that is used for nothing else.
+#[must_use]
+pub fn raise_to_floor(state: &State, now: Time, random: u128) -> Option<Transaction> {
     if state.format() >= Format::FLOOR {
         return None;
     }
     let mut draft = Draft::new(state, now, random);
     draft.raise(Format::FLOOR);
+    migrate(&mut draft);
     draft.finish()
+}
+
+/// Makes the records that [`Format::FLOOR`] has. Tasks stay as they are, and a repetition changes nothing.
+pub(crate) fn migrate(draft: &mut Draft) {
+    format9::migrate(draft);
+    firewall::begin(draft);
 }
 
 pub(crate) fn decide(draft: &mut Draft) {
@@ -71,11 +84,10 @@ mod tests {
 
             let mut leader = Leader::new(&state);
             let first = leader.decide(&state, Time::default(), 2).unwrap();
-            assert_eq!(
-                (first.format, first.changes.len()),
-                (Some(Format::FLOOR), 0)
-            );
+            assert_eq!(first.format, Some(Format::FLOOR));
             state.apply(first, 2).unwrap();
+            assert_eq!(state.all::<Task>().count(), 0);
+            assert!(crate::bypasses(&state).is_some(), "format {format}");
             let second = leader.decide(&state, Time::default(), 3).unwrap();
             state.apply(second, 3).unwrap();
             assert_eq!(state.all::<Task>().count(), 1, "format {format}");

@@ -7,6 +7,7 @@ use tokio::sync::broadcast::WeakSender;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{broadcast, watch};
 
+use crate::host::Host;
 use crate::wire::Membership;
 
 /// The state at a log index.
@@ -15,6 +16,16 @@ pub struct Committed {
     /// Index of the last applied entry.
     pub index: u64,
     pub state: State,
+}
+
+impl Committed {
+    /// Migrates data below [`formats::Format::FLOOR`] outside of a log, as a leader would inside one.
+    pub fn raise_to_floor(&mut self, host: &dyn Host) {
+        if let Some(raise) = control::raise_to_floor(&self.state, host.now(), host.random()) {
+            let applied = self.state.apply(raise, self.index);
+            applied.expect("it was made for this state");
+        }
+    }
 }
 
 /// An event of the replicated state.

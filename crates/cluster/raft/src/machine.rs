@@ -108,9 +108,15 @@ impl Machine {
         &mut self,
         at: LogId,
         membership: Membership,
+        host: &dyn crate::host::Host,
         change: impl FnOnce(&State) -> Option<Transaction>,
     ) -> Result<(), DiskError> {
-        self.state.raise_to_floor();
+        let mut before = Committed {
+            index: at.index,
+            state: std::mem::take(&mut self.state),
+        };
+        before.raise_to_floor(host);
+        self.state = before.state;
         if let Some(transaction) = change(&self.state) {
             let applied = self.state.apply(transaction, at.index);
             applied.expect("it was made for this state");

@@ -30,7 +30,7 @@ pub fn force_new_cluster(
     let mut machine = Machine::open(store, Publisher::new())?;
     machine.check(&journal)?;
     machine.replay(journal.after(machine.applied())?);
-    reset((&journal, machine), member, change)
+    reset(settings, &journal, machine, member, change)
 }
 
 /// Creates a log from the state of another one, with `member` as the only member, and applies `change`. Its directory
@@ -48,11 +48,13 @@ pub fn restore(
     let journal = Journal::open(store.clone())?;
     let mut machine = Machine::open(store, Publisher::new())?;
     machine.replace_state(before);
-    reset((&journal, machine), member, change)
+    reset(settings, &journal, machine, member, change)
 }
 
 fn reset(
-    (journal, mut machine): (&Journal, Machine),
+    settings: &Settings,
+    journal: &Journal,
+    mut machine: Machine,
     member: &Member,
     change: impl FnOnce(&State) -> Option<Transaction>,
 ) -> Result<(), DiskError> {
@@ -61,7 +63,12 @@ fn reset(
     let at = LogId::new(last.leader_id, last.index + 1);
     let nodes = BTreeMap::from([(member.id, member.address.clone())]);
     let alone = openraft::Membership::new(vec![BTreeSet::from([member.id])], nodes);
-    machine.reset(at, Membership::new(Some(at), alone), change)?;
+    machine.reset(
+        at,
+        Membership::new(Some(at), alone),
+        &*settings.host,
+        change,
+    )?;
     journal.reset(at)
 }
 

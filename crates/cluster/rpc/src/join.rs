@@ -33,11 +33,11 @@ pub enum Applicant {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Candidate {
     pub availability: Availability,
-    /// Its end of the tunnel. Format 9 does not carry it.
+    /// Its end of the tunnel.
     pub end: Option<JoiningEnd>,
 }
 
-/// Joins a cluster with a manager's help; also returns the format of the request. The manager gets the secret only after
+/// Joins a cluster with a manager's help. The manager gets the secret only after
 /// it has proved that its CA is that of the token.
 ///
 /// # Errors
@@ -46,12 +46,12 @@ pub async fn join(
     address: &str,
     token: &JoinToken,
     candidate: Candidate,
-) -> Result<(Credentials, Format), Error> {
+) -> Result<Credentials, Error> {
     let (root, connection) = open_by_token(address, token).await?;
-    let (key, format) = (Key::generate(), connection.1.format());
+    let key = Key::generate();
     let chain = ask(connection, Some((token.secret.clone(), candidate)), &key).await?;
     let credentials = Credentials::new(root, chain, key).map_err(|_| Error::Malformed)?;
-    Ok((credentials, format))
+    Ok(credentials)
 }
 
 /// Checks that a manager of the token's cluster answers, without sending the secret.

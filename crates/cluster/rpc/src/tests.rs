@@ -43,7 +43,7 @@ async fn the_token_determines_the_role_of_a_joining_node() {
     let cluster = Cluster::new(1);
     let address = cluster.manager("127.77.1.1").await;
     for (secret, role) in [(WORKER, Role::Worker), (MANAGER, Role::Manager)] {
-        let (credentials, _) = join(&address, &cluster.token(secret), Candidate::default())
+        let credentials = join(&address, &cluster.token(secret), Candidate::default())
             .await
             .unwrap();
         let certificate = credentials.certificate();
@@ -214,7 +214,7 @@ async fn a_refused_connection_is_reported_as_such() {
 
 #[tokio::test]
 async fn formats_below_the_floor_or_that_of_the_cluster_are_refused() {
-    for format in [Format::new(8), Format::FLOOR, Format::NEWEST] {
+    for format in [Format::new(9), Format::FLOOR, Format::NEWEST] {
         let cluster = Cluster::with_format(1, format);
         let address = cluster.manager("127.77.1.21").await;
         let tls = cluster.tls(7, Role::Manager).current();
@@ -234,7 +234,7 @@ async fn formats_below_the_floor_or_that_of_the_cluster_are_refused() {
                     Err(error @ Error::Version) => {
                         assert!(offered < oldest, "{case}");
                         assert!(
-                            error.to_string().ends_with("install 0.10.0 first"),
+                            error.to_string().ends_with("install 0.11.0 first"),
                             "{error}"
                         );
                     }

@@ -86,7 +86,7 @@ pub fn choose(
         let stays = |it: &IpNetwork| !is_taken(*it) && host.conflicting(*it).is_none();
         let is_free = |it: &IpNetwork| !is_taken(*it) && host.overlapping(*it).is_none();
         present.map(fitted).filter(stays).or_else(|| {
-            // Nodes of 0.10.0 refuse blocks of the large pool, so it is no way around the routes of a host.
+            // Only a cluster that has outgrown the usual blocks takes the large pool.
             let of_family = taken
                 .blocks
                 .iter()

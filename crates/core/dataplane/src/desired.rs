@@ -152,8 +152,6 @@ pub struct Encryption {
     pub networks: BTreeMap<NetId, EncryptedTraffic>,
     /// UDP port of all nodes' tunnels, which firewalls have to let through; 0 if there are none.
     pub port: u16,
-    /// Whether their packets take the VXLAN device, whatever the carrier is.
-    pub uses_device: bool,
 }
 
 /// Encryption of one network. While it is switched, not all nodes know of it.

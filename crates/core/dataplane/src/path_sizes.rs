@@ -202,7 +202,7 @@ impl Prober {
         Ok(answers)
     }
 
-    /// Stores the size of a path. A node of an earlier release answers no probe, but they may have drawn ICMP errors.
+    /// Stores the size of a path. Probes without an answer may still have drawn ICMP errors.
     fn conclude(
         &mut self,
         socket: &ProbeSocket,

@@ -1,7 +1,7 @@
 //! The members whose confirmations a write needs.
 //!
 //! The owner decides from the members' tables whom it waits for. It also publishes the selection as a record, from which
-//! each member decides whether it confirms without a request. Release 0.10 ignores that record, and always confirms.
+//! each member decides whether it confirms without a request.
 
 use std::collections::BTreeSet;
 

@@ -297,7 +297,7 @@ impl Detector {
             self.sent.pop_front();
         }
         self.call_successor(now);
-        // Release 0.10 does not probe its successor, and another node may know a different ring.
+        // The predecessor may know a different ring, in which it probes another node.
         if now > self.probed + TICK + SLACK + 2 * self.delay
             && let Some(predecessor) = self.ring.predecessor().cloned()
         {

@@ -3,8 +3,8 @@
 //! Parts are encoded as written, and validated when they are joined with those of other nodes. The encoding is
 //! postcard; a change of it, or of a type in `crate::raw`, requires another [`VERSION`].
 //!
-//! Published ports for certain clients only have a record of their own, with a key that nodes of release 0.1 do not
-//! know: those nodes do not answer such ports, instead of answering every client. Ports that exceed a record travel as [`spans`].
+//! Published ports for certain clients only have a record of their own, so a node that lacks that record does not answer
+//! them at all. Ports that exceed a record travel as [`spans`].
 
 mod assigned;
 mod idle;

@@ -23,6 +23,7 @@ const TEXTS: [&str; Format::NEWEST.number() as usize] = [
     include_str!("../schemas/8.schema"),
     include_str!("../schemas/9.schema"),
     include_str!("../schemas/10.schema"),
+    include_str!("../schemas/11.schema"),
 ];
 
 static SCHEMAS: [OnceLock<Schema>; TEXTS.len()] = [const { OnceLock::new() }; TEXTS.len()];
@@ -115,7 +116,8 @@ fn upgrade(
         return Ok(None);
     }
     let schema = Schema::of(format).ok_or(DecodeError::Format(format))?;
-    match translate(schema, Schema::newest(), name, data, Unknown::Refuse) {
+    // The newest format lacks only the fields that a schema has removed on purpose.
+    match translate(schema, Schema::newest(), name, data, Unknown::Drop) {
         Ok((value, rest)) => Ok(Some((value, rest.len()))),
         Err(Error::Source(error)) => Err(error),
         Err(Error::Target(error)) => Err(DecodeError::Type(error.to_string())),

@@ -11,11 +11,11 @@ impl Format {
     pub const FIRST: Self = Self(1);
     /// The oldest format in which this release talks to other nodes and makes decisions: that of [`Self::FLOOR_RELEASE`].
     /// Older data is only read, and raised to this format.
-    pub const FLOOR: Self = Self(9);
+    pub const FLOOR: Self = Self(10);
     /// The release before this one, the oldest that a cluster mixes with.
-    pub const FLOOR_RELEASE: &str = "0.10.0";
+    pub const FLOOR_RELEASE: &str = "0.11.0";
     /// The format of today's types.
-    pub const NEWEST: Self = Self(10);
+    pub const NEWEST: Self = Self(11);
 
     /// The format with this number, whether or not this release knows it.
     #[must_use]

@@ -30,7 +30,7 @@ mod tests;
 pub const HOW_TO_RECORD: &str = "\
 These types differ from their recorded schema. If a release has that format, raise `Format::NEWEST` and add a file \
 to crates/shared/formats/schemas. Add these lines to the newest file there; fields and variants are added at the \
-end of their types, and never removed. Then record the log: `NETD_RECORD_FORMATS=1 cargo xtask test netd-raft`.\n\n";
+end of their types, and only a line `remove TYPE.FIELD` removes a field. Then record the log: `NETD_RECORD_FORMATS=1 cargo xtask test netd-raft`.\n\n";
 
 pub use codec::{decode, encode, take};
 pub use error::{DecodeError, EncodeError};

@@ -44,7 +44,7 @@ pub(crate) struct Field {
 /// ```
 ///
 /// A second definition of a struct or an enum extends the first: its fields or variants replace those of the same name,
-/// and the others are appended. So a difference can add to a format, but cannot remove anything.
+/// and the others are appended. A line such as `remove Transaction.time` takes a field out of a struct.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Schema {
     pub(crate) types: Vec<(String, Shape)>,
@@ -186,13 +186,14 @@ impl Parser<'_> {
         let name = self.word()?;
         let index = self.schema.reserve(&name);
         let shape = match keyword.as_str() {
+            "remove" => return self.removal(index),
             "struct" => Shape::Struct(self.fields()?),
             "enum" => Shape::Enum(self.variants()?),
             "type" => {
                 self.expect("=")?;
                 self.shape()?
             }
-            _ => return self.fail("`struct`, `enum` or `type`"),
+            _ => return self.fail("`struct`, `enum`, `type` or `remove`"),
         };
         match (&mut self.schema.types[index].1, shape) {
             (Shape::Struct(parts), Shape::Struct(more))
@@ -207,6 +208,22 @@ impl Parser<'_> {
             (before, shape) => *before = shape,
         }
         Ok(())
+    }
+
+    /// Reads `.FIELD`, and takes that field out of the struct at `index`.
+    fn removal(&mut self, index: usize) -> Result<(), BadSchema> {
+        self.expect(".")?;
+        let name = self.word()?;
+        if let Shape::Struct(fields) = &mut self.schema.types[index].1
+            && let Some(place) = fields.iter().position(|field| field.name == name)
+        {
+            fields.remove(place);
+            return Ok(());
+        }
+        Err(BadSchema {
+            expected: "a struct with this field",
+            before: name,
+        })
     }
 
     fn fields(&mut self) -> Result<Vec<Field>, BadSchema> {
@@ -470,6 +487,20 @@ struct Owner {
     }
 
     #[test]
+    fn a_difference_removes_only_a_field_that_exists() {
+        let without = |line: &str| Schema::parse(&[TEXT, line].concat());
+        let expected = TEXT.replace("    data: [u8],\n", "");
+        assert_eq!(without("remove Change.data").unwrap().to_string(), expected);
+        for line in [
+            "remove Change.date",
+            "remove Object.Gone",
+            "remove Other.id",
+        ] {
+            assert!(without(line).is_err(), "{line}");
+        }
+    }
+
+    #[test]
     fn removed_and_reordered_fields_are_a_difference() {
         let before = Schema::parse("struct A { a: u8, b: u8 }").unwrap();
         for text in ["struct A { a: u8 }", "struct A { b: u8, a: u8 }"] {
@@ -483,7 +514,7 @@ struct Owner {
         for (text, error) in [
             (
                 "union X {}",
-                "expected `struct`, `enum` or `type` before `{}`",
+                "expected `struct`, `enum`, `type` or `remove` before `{}`",
             ),
             ("struct X { a u8 }", "expected : before `u8 }`"),
             ("type X = [u8; x]", "expected a length before `]`"),

@@ -13,7 +13,7 @@ use crate::firewall::Bypasses;
 use crate::spec::ServiceSpec;
 use crate::{NodeName, Port, Protocol, PublishMode, Sources};
 
-pub use forwards::{Forwards, HostService};
+pub use forwards::Forwards;
 pub use host::{Holders, HostAddress, HostAddresses, Interface, InterfaceChoice, InterfaceError};
 
 /// A node's part of the edge. Nodes store it as JSON, so later releases only add fields.
@@ -42,13 +42,7 @@ pub struct Floating {
     pub exclusion: Option<String>,
     /// The term with which this node takes the address from its holder, unless a term has reached that; 0 for none.
     pub move_term: u64,
-    /// The ports that an address of format 9 forwards.
-    #[serde(default)]
-    pub ports: ForwardedPorts,
-    /// The places of the services with such ports, by name.
-    #[serde(default)]
-    pub places: BTreeMap<String, Places>,
-    /// The services that it forwards. `None` in format 9: see [`Forwards::of_format_9`].
+    /// The services that it forwards. `None` in a file of 0.10.0, and then it forwards none until managers answer.
     #[serde(default)]
     pub forwards: Option<Forwards>,
 }
@@ -64,11 +58,8 @@ impl Floating {
     /// Whether the address may forward ports of a service to other nodes.
     #[must_use]
     pub fn may_forward(&self, service: &str) -> bool {
-        if let Some(forwards) = &self.forwards {
-            return forwards.services.contains_key(service);
-        }
-        let places = self.places.get(service);
-        places.is_some_and(|places| places.as_ref().is_none_or(|nodes| !nodes.is_empty()))
+        let forwards = self.forwards.as_ref();
+        forwards.is_some_and(|forwards| forwards.services.contains_key(service))
     }
 }
 
@@ -81,7 +72,7 @@ pub type Places = Option<BTreeSet<String>>;
 /// The nodes as gossip has last shown them, and the ports of this one. Nodes store this as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Eligible {
-    /// For each address, those that meet its constraints and have an interface for it.
+    /// Has each address that the election has seen. The sets are unused, but 0.11.0 cannot read the file without them.
     pub nodes: BTreeMap<IpAddr, BTreeSet<NodeName>>,
     /// The `ingress_from` of all.
     pub clients: BTreeMap<NodeName, Sources>,

@@ -75,7 +75,7 @@ impl Bypass {
 /// The bypasses of a cluster's services.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Bypasses {
-    /// All ports bypass the firewall: the cluster has format 9, and its older nodes ask no firewall either.
+    /// All ports bypass the firewall: the value in data of format 9, until its migration.
     All,
     /// Only these do.
     Listed(Arc<BTreeSet<Bypass>>),

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::*;
 use crate::output::Shown as _;
 
-/// Waits for three services that have converged. Returns the beginning of each look at a service; no `mark` is a manager of 0.10.0.
+/// Waits for three services that have converged. Returns the beginning of each look at a service; without a `mark`, each wait for a change fails.
 async fn looks(goal: (Goal, Reach), service: Service, mark: Option<Mark>) -> Vec<String> {
     let looks = Arc::new(Mutex::new(Vec::new()));
     let noted = looks.clone();

@@ -33,35 +33,18 @@ impl Plan {
         let before = Snapshot::read(client, &project.name).await?;
         let history = match client.stack_history(&project.name, false).await {
             // The stack is new.
-            Err(error) if error.status() == Some(404) => api::StackHistory {
-                ties: Some(Vec::new()),
-                ..api::StackHistory::default()
-            },
+            Err(error) if error.status() == Some(404) => api::StackHistory::default(),
             history => history?,
         };
-        if history.ties.is_none() && project.has_written_binds() {
-            let text = "this manager is too old to say on which nodes the stack has its directories: upgrade the manager, or use the netctl of the manager's release";
-            return Err(Failure::Over(text.to_owned()));
-        }
         let site = Site {
             is_forced: wanted.force_data,
-            ties: history.ties.unwrap_or_default(),
+            ties: history.ties,
             ..site(client, (project, wanted), &before).await?
         };
         let mut deployment = project.deployment(&source::Disk, &site)?;
         for warning in &deployment.warnings {
             console.warn(warning.to_string());
         }
-        let api::StackSpec {
-            services, networks, ..
-        } = &mut deployment.spec;
-        let of_services = services
-            .iter_mut()
-            .flat_map(|spec| [&mut spec.labels, &mut spec.task.labels]);
-        let of_networks = networks
-            .iter_mut()
-            .flat_map(|spec| [&mut spec.labels, &mut spec.driver_options]);
-        crate::run::lifts::adapt(client, of_services.chain(of_networks)).await?;
         if wanted.with_registry_auth {
             deployment.spec.services.iter_mut().for_each(add_login);
         }

@@ -53,7 +53,7 @@ pub(super) const RULES: Rules = rules! {
         create_volume remove_volume export_volume import_volume
         move_volume recover_volume remove_volume_on export_volume_on import_volume_on
         create_container start_container stop_container signal_container pause_container resume_container
-        remove_container rename_container set_restart_policy limit_container update_container
+        remove_container rename_container set_restart_policy update_container
         connect_container disconnect_container container_changes export_container commit_container
         stat_file read_files write_files write_own_files attach_container exec process_table;
 };

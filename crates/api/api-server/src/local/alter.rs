@@ -1,6 +1,5 @@
 //! Limits and networks of containers, and what they have changed.
 
-use api::cluster::Resources;
 use api::{
     Accepted, Commit, Connecting, ContainerUpdate, DiskSize, FileChange, FileChangeKind, Image,
 };
@@ -10,20 +9,6 @@ use super::files;
 use crate::Handle;
 use crate::managed::network::emit;
 use crate::refusal::Refusal;
-
-pub(crate) async fn limit(
-    agent: &Handle,
-    name: &str,
-    limits: &Resources,
-) -> Result<api::Container, Refusal> {
-    let container = agent.containers.own(name)?;
-    let update = ContainerUpdate {
-        resources: limits.clone(),
-        ..ContainerUpdate::of(&container.record().spec)
-    };
-    agent.containers.update(&container, &update).await?;
-    Ok(agent.containers.describe(&container))
-}
 
 pub(crate) async fn update(
     agent: &Handle,

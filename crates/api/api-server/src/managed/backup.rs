@@ -58,9 +58,9 @@ pub(crate) async fn enable(agent: &ThisNode, spec: &BackupSpec) -> Result<Backup
         last_enabled(&state).filter(|known| known.settings.repository == settings.repository);
     if spec.change_password {
         let is_new = known.is_some_and(|known| known.settings.password != settings.password);
-        if !is_new || !state.has_format_10() {
+        if !is_new {
             return Err(Refusal::Unusable(
-                "the password is not changed: --change-password needs another --password-secret than the present one, the present --repository, and 0.11.0 on all nodes".to_owned(),
+                "the password is not changed: --change-password needs another --password-secret than the present one, and the present --repository".to_owned(),
             ));
         }
         let mut session = BackupSession::new(agent, state.clone(), Activity::default())?;
@@ -81,7 +81,7 @@ pub(crate) async fn enable(agent: &ThisNode, spec: &BackupSpec) -> Result<Backup
             repositories::known_id(agent, &access).await?;
             known.settings.repository_id.clone()
         }
-        None => create(agent, &state, &access).await?,
+        None => create(agent, &access).await?,
     };
     manager
         .command(|draft| command::enable_backups(draft, settings.clone(), schedule.clone()))
@@ -90,15 +90,8 @@ pub(crate) async fn enable(agent: &ThisNode, spec: &BackupSpec) -> Result<Backup
 }
 
 /// Returns the identifier of a new location, after creating its first repository if it has none.
-async fn create(
-    agent: &ThisNode,
-    state: &State,
-    access: &api::RepositoryAccess,
-) -> Result<String, Refusal> {
+async fn create(agent: &ThisNode, access: &api::RepositoryAccess) -> Result<String, Refusal> {
     let repository = |path| open(agent, access, (path, None), &Activity::default());
-    if !state.has_format_10() {
-        return Ok(repository(SHARED)?.open_or_create().await?);
-    }
     // A mistyped password must not hide the backups of format 9.
     match repository(SHARED)?.id().await {
         Ok(_) | Err(RepositoryError::Missing(_)) => Ok(repository(STATE)?.open_or_create().await?),
@@ -178,10 +171,7 @@ pub(crate) async fn start(
     let state = manager.latest().await?;
     let is_known = |name: &String| Subject::named(&state, name).is_some();
     let mut surveyed = None;
-    if state.backups().is_some()
-        && state.has_format_10()
-        && (names.names.is_empty() || !names.names.iter().all(is_known))
-    {
+    if state.backups().is_some() && (names.names.is_empty() || !names.names.iter().all(is_known)) {
         let session = BackupSession::new(agent, state, Activity::default())?;
         surveyed = Some(
             survey::run(&session)

@@ -140,7 +140,8 @@ pub(super) async fn restore_with(
     source: Option<control::backups::RestoreSource>,
 ) -> Result<Accepted, Refusal> {
     let before = state_file::open(&wanted.data.0, wanted.unlock_key.as_deref());
-    let before = before.map_err(|error| Refusal::Unusable(error.to_string()))?;
+    let mut before = before.map_err(|error| Refusal::Unusable(error.to_string()))?;
+    before.raise_to_floor(&cluster_node::Machine);
     let (used_addresses, mut warnings) = super::address::restore::in_use(&before.state).await;
     let (returned, more) = match before.state.takeover() {
         Some(record) => migrate::returned(&record.journal)

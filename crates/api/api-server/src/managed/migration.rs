@@ -1,7 +1,5 @@
 //! The requests of `netctl migrate`: its record, and its steps on the node whose dockerd and files they concern.
 
-use std::borrow::Cow;
-
 use api::{Accepted, NodeApi as _};
 use control::command;
 use model::spec::TakeoverRecord;
@@ -32,7 +30,7 @@ pub(crate) async fn step(agent: &ThisNode, name: &str, step: &Value) -> Result<V
 
 pub(crate) async fn takeover(agent: &ThisNode) -> Result<Option<TakeoverRecord>, Refusal> {
     let state = agent.manager()?.latest().await?;
-    Ok(state.takeover().map(Cow::into_owned))
+    Ok(state.takeover().cloned())
 }
 
 pub(crate) async fn write_takeover(
@@ -49,7 +47,11 @@ pub(crate) async fn write_takeover(
 pub(crate) async fn forget_takeover(agent: &ThisNode) -> Result<Accepted, Refusal> {
     let manager = agent.manager()?;
     manager.latest().await?;
-    manager.command(command::forget_takeover).await?;
+    let forget = |draft: &mut control::Draft| {
+        command::forget_takeover(draft);
+        Ok(())
+    };
+    manager.command(forget).await?;
     Ok(Accepted {
         id: String::new(),
         warnings: Vec::new(),

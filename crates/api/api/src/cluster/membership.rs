@@ -98,7 +98,7 @@ pub struct ClusterSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub encrypted: Option<bool>,
     /// Whether all networks are encrypted as soon as a node has a public address; `true` by default. Answers have it in
-    /// [`Cluster`], since clients of 0.10.0 refuse a spec with unknown fields.
+    /// [`Cluster`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auto_encryption: Option<bool>,
     /// Whether nodes on one Ethernet segment send packets of tasks without encapsulation; `false` is left out of answers.

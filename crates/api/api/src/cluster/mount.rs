@@ -59,7 +59,7 @@ pub struct Mount {
     pub subpath: Option<String>,
     /// Options of the volume's driver: `type`, `device` and `o`.
     pub volume_options: BTreeMap<String, String>,
-    /// Labels of a new volume. Left out if there are none: releases before 0.8.0 do not know them.
+    /// Labels of a new volume; left out if there are none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub volume_labels: BTreeMap<String, String>,
     /// Whether a new volume gets no files from the image.

@@ -136,8 +136,7 @@ pub struct Publish {
     /// Whether replies go straight from the backend's node to the client.
     #[serde(default)]
     pub direct_return: bool,
-    /// The clients that may connect, by prefixes of their addresses; none for all. It is left out then: clients of
-    /// release 0.1 do not know it.
+    /// The clients that may connect, by prefixes of their addresses; left out for all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub from: Vec<String>,
     /// The limit of each client's new connections, such as `100/s` or `10/m`; left out for none.

@@ -240,7 +240,9 @@ async fn a_large_cluster_has_rare_heartbeats_and_sends_only_the_key_that_has_cha
     let leader = Leader::start().await;
     let mut session = leader.session().await.unwrap();
     session.sender.send(&description("")).await.unwrap();
-    leader.until(State::has_format_10).await;
+    leader
+        .until(|state| state.format() == formats::Format::NEWEST)
+        .await;
     let set_key = |draft: &mut control::Draft, number: u8, key: &str| {
         let end = control::TunnelEnd {
             key: key.to_owned(),

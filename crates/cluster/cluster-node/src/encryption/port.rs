@@ -93,8 +93,8 @@ fn bind(port: u16) -> io::Result<UdpSocket> {
 /// # Errors
 /// A sentence that names the nodes which have failed, and the remedy.
 pub async fn test_tunnel_ports(others: &OtherNodes, state: &State) -> Result<(), String> {
-    // Running tunnels have the port, and nodes of 0.10.0 do not know the test.
-    if state.has_encrypted_networks() || !state.has_format_10() {
+    // Running tunnels have the port.
+    if state.has_encrypted_networks() {
         return Ok(());
     }
     let mut tests = JoinSet::new();

@@ -48,7 +48,7 @@ pub(crate) struct Reporter {
 }
 
 impl Coordinator {
-    /// Registers a session. It gets orders only after a report, which nodes of format 9 do not send.
+    /// Registers a session. It gets orders only after a report.
     pub(crate) fn register(&self, node: Id) -> (Reporter, Orders) {
         let (orders, receiver) = watch::channel(None);
         let reporter = Reporter {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use formats::Format;
 use images::{Digest, Error, KeptImages, Name, Store};
 use model::chain;
 use rpc::{CopyState, FromNode, ImageCopy, MessageSender};
@@ -69,13 +68,13 @@ impl Holder {
     }
 }
 
-/// Sends the newest report, unless the leader is too old to read it.
+/// Sends the newest report.
 pub(crate) async fn send_report(
     sender: &mut MessageSender<FromNode>,
     reports: &mut watch::Receiver<Option<Report>>,
 ) -> Result<(), rpc::Error> {
     let report = reports.borrow_and_update().clone();
-    let Some(report) = report.filter(|_| sender.format() >= Format::new(10)) else {
+    let Some(report) = report else {
         return Ok(());
     };
     for part in report.chunks(PART) {

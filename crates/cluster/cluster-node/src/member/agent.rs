@@ -81,7 +81,6 @@ impl EncryptionInput {
         dataplane::Encryption {
             nodes: self.nodes.iter().map(|it| inner(it.address)).collect(),
             networks: self.switches.traffic(now),
-            uses_device: !latest.is_native && !latest.networks.is_empty(),
             port: if self.switches.is_empty() {
                 0
             } else {

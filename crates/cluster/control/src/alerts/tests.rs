@@ -146,18 +146,11 @@ fn the_records_for_a_dead_receiver_are_bounded_and_go_with_it() {
 }
 
 #[test]
-fn an_alert_needs_format_10_and_keeps_its_secret() {
+fn an_alert_keeps_its_secret() {
     let create = |world: &mut World, name: &str, url, after| -> Result<Id, CommandError> {
         world
             .ask(|draft| command::create_alert(draft, name, url, purpose(AlertFormat::Json, after)))
     };
-    let mut old = World::with_nodes(1);
-    let url = create_secret(&mut old);
-    let refusal = create(&mut old, "ops", url, SECOND)
-        .unwrap_err()
-        .to_string();
-    assert!(refusal.contains("finish the upgrade"), "{refusal}");
-
     let (mut world, alert) = cluster(AlertFormat::Json);
     let url = world.state.get::<Alert>(alert).unwrap().url_secret;
     for (name, url, after, text) in [

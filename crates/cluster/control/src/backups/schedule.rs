@@ -16,10 +16,7 @@ use crate::volumes::claim;
 
 /// Requests the backups that a schedule or a failure calls for.
 pub(crate) fn decide(draft: &mut Draft, timers: &mut Timers) {
-    if draft.has_format_10() {
-        leave_format_9(draft);
-        node_data::decide(draft);
-    }
+    node_data::decide(draft);
     note_changed_labels(draft);
     let Some(cluster) = draft
         .cluster()
@@ -60,30 +57,6 @@ pub(crate) fn decide(draft: &mut Draft, timers: &mut Timers) {
     }
 }
 
-/// Ends the time in which nodes get the password.
-fn leave_format_9(draft: &mut Draft) {
-    let is_old = |cluster: &Cluster| {
-        cluster
-            .backups
-            .as_ref()
-            .is_some_and(|backups| backups.key_seed.is_none())
-    };
-    if let Some(id) = draft
-        .cluster()
-        .filter(|cluster| is_old(cluster))
-        .map(|cluster| cluster.id)
-    {
-        let seed = draft.new_unlock_key();
-        draft.change(id, |cluster: &mut Cluster| {
-            if let Some(backups) = &mut cluster.backups {
-                (backups.key_seed, backups.exposed_password) =
-                    (Some(seed), Some(backups.settings.password));
-            }
-        });
-        note_all_labels(draft);
-    }
-}
-
 /// Returns its next time.
 fn follow_schedule(draft: &mut Draft, cluster: Id) -> Option<Time> {
     let mut backups = draft.backups()?.clone();
@@ -94,7 +67,7 @@ fn follow_schedule(draft: &mut Draft, cluster: Id) -> Option<Time> {
     });
     if is_due {
         request_all(draft, |record| record.schedule.is_none());
-        request_survey(draft);
+        request(draft, &[Subject::Survey]);
     }
     next
 }
@@ -140,12 +113,6 @@ fn look_for_scheduled_copies(draft: &mut Draft) {
             .get::<Service>(id)
             .is_some_and(|service| has_copies(service))
     }) {
-        request_survey(draft);
-    }
-}
-
-fn request_survey(draft: &mut Draft) {
-    if draft.has_format_10() {
         request(draft, &[Subject::Survey]);
     }
 }
@@ -240,7 +207,7 @@ fn note_labels(draft: &mut Draft, subject: Subject) {
             .is_some_and(|data| node_data::is_opted_out(draft, data));
     let zone = draft
         .backups()
-        .filter(|_| draft.has_format_10() && !record.is_opted_out)
+        .filter(|_| !record.is_opted_out)
         .map(|backups| backups.schedule.zone.as_str());
     let wanted = zone.and_then(|zone| Some((subject.label(draft, SCHEDULE)?.0.trim(), zone)));
     if wanted

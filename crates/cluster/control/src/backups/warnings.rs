@@ -78,7 +78,7 @@ pub fn unused_labels(state: &State) -> Vec<String> {
             .is_some_and(|record| record.schedule.is_none());
         if lacks_schedule && state.backups().is_some() && subject.label(state, SCHEDULE).is_some() {
             all.push(format!(
-                "{name} follows the cluster's schedule: the label {SCHEDULE} counts only if it is a cron expression and all nodes run 0.11.0"
+                "{name} follows the cluster's schedule: the label {SCHEDULE} counts only if it is a cron expression"
             ));
         }
     }
@@ -109,9 +109,7 @@ pub fn uncovered(state: &State) -> Vec<String> {
             .filter(|path| !found.unwritten.contains(*path) && !is_tied(path));
         let volumes = claim::named_mounts(task).filter(|mount| {
             let is_unowned = || state.volume_owner(mount.name).is_none();
-            // Format 9 has no records for the copies of nodes.
             let is_elsewhere = is_shared_device(mount.options, mount.labels)
-                || !state.has_format_10() && !mount.is_claimed(service)
                 || !mount.options.is_empty()
                     && state.named::<Volume>(mount.name).is_some()
                     && is_unowned();

@@ -149,7 +149,7 @@ pub fn admit<'a, R: Into<Request<'a>>>(
     });
     routes::hand_over(&mut next, &proposal.spec, request.verb.files());
     adopt_volumes(&mut next, id, &request.observed.copies)?;
-    firewall::apply_stated(&mut next, &proposal.firewall)?;
+    firewall::apply_stated(&mut next, &proposal.firewall);
     if proposal.is_of_takeover {
         firewall::keep_open(&mut next, present, &proposal.spec);
     }

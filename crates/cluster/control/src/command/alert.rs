@@ -24,9 +24,6 @@ pub fn create_alert(
     url_secret: Id,
     purpose: AlertPurpose,
 ) -> Result<Id, CommandError> {
-    if !draft.has_format_10() {
-        return Err(AlertRefusal::DuringUpgrade.into());
-    }
     check_data_name(name).map_err(AlertRefusal::Name)?;
     let (setting, time) = match purpose {
         AlertPurpose::Problems(messages) => ("the delay of an alert", messages.after),

@@ -25,7 +25,7 @@ pub fn start_canary(
     settings: CanarySettings,
 ) -> Result<Vec<Finding>, CommandError> {
     let service = draft.existing::<Service>(id)?;
-    check_start(draft, &service, &spec.task)?;
+    check_start(&service, &spec.task)?;
     check_settings(&service, settings)?;
     let mut trial = draft.clone();
     let mut notes = admit(&mut trial, Verb::Update { id, version, spec })?.notes;
@@ -122,13 +122,11 @@ fn open(service: &Service) -> Result<&Canary, CanaryRefusal> {
     }
 }
 
-fn check_start(draft: &Draft, service: &Service, task: &TaskSpec) -> Result<(), CanaryRefusal> {
+fn check_start(service: &Service, task: &TaskSpec) -> Result<(), CanaryRefusal> {
     use UpdateState::{Completed, RollbackCompleted};
     let name = service.spec.name.clone();
     let update = service.update.as_ref().map(|update| update.state);
-    if !draft.has_format_10() {
-        Err(CanaryRefusal::DuringUpgrade)
-    } else if let Some(reason) = canary::obstacle(service, task) {
+    if let Some(reason) = canary::obstacle(service, task) {
         Err(CanaryRefusal::Unfit(name, reason))
     } else if !matches!(update, None | Some(Completed | RollbackCompleted)) {
         Err(CanaryRefusal::Updating(name))

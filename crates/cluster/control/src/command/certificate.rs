@@ -23,9 +23,6 @@ pub fn add_certificate(
     hosts: Vec<String>,
     issued: IssuedCertificate,
 ) -> Result<Id, CommandError> {
-    if !draft.has_format_10() {
-        return Err(ProxyRefusal::DuringUpgrade.into());
-    }
     check_data_name(name).map_err(ProxyRefusal::Name)?;
     let present = draft
         .named::<Certificate>(name)

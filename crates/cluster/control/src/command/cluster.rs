@@ -78,7 +78,7 @@ pub fn update_cluster(
         return Err(CommandError::Fixed);
     }
     check_version(&*cluster, version)?;
-    settle_encryption(draft, &mut spec)?;
+    spec.encrypted = draft.would_encrypt(&spec);
     match (cluster.spec.encrypted, spec.encrypted) {
         (true, false) => check_decryption(draft)?,
         (false, true) => check_tunnels(draft)?,
@@ -91,16 +91,6 @@ pub fn update_cluster(
         *unlock = spec.autolock.then(|| unlock.take().unwrap_or(key));
         cluster.spec = spec;
     });
-    Ok(())
-}
-
-/// Applies automatic encryption to a new spec.
-fn settle_encryption(state: &State, spec: &mut ClusterSpec) -> Result<(), CommandError> {
-    // Format 9 never encrypts automatically, so only the wish for that needs a record.
-    if !state.has_format_10() && spec.auto_encryption.take() == Some(true) {
-        return Err(CommandError::AutoEncryptionDuringUpgrade);
-    }
-    spec.encrypted = state.would_encrypt(spec);
     Ok(())
 }
 

@@ -228,11 +228,6 @@ pub enum CommandError {
         "node {node} cannot encrypt, so its tasks would lose their networks: {reason}; run `netctl doctor` on the node, and correct the cause or remove the node"
     )]
     NodeCannotEncrypt { node: String, reason: String },
-    /// Format 9 cannot store the setting.
-    #[error(
-        "the cluster cannot encrypt automatically until all nodes run 0.11.0: finish the upgrade first, or run `netctl cluster update --encrypted`"
-    )]
-    AutoEncryptionDuringUpgrade,
 
     /// The network is for tasks of services only.
     #[error("network {name} not manually attachable")]
@@ -259,11 +254,6 @@ pub enum CommandError {
         name: String,
         services: Vec<String>,
     },
-    /// Format 9 has no record of a takeover.
-    #[error(
-        "`netctl migrate` changes nothing until all nodes run 0.11.0: finish the upgrade first"
-    )]
-    TakeoverDuringUpgrade,
     /// An undo of the move would remove that service.
     #[error(
         "netd has a service {0} that no move has created: an undo of the move would remove the service; remove it from netd first with `netctl service rm {0}`"
@@ -364,7 +354,6 @@ impl CommandError {
             | Self::NodeEncrypts { .. }
             | Self::NodeCannotEncrypt { .. }
             | Self::TunnelPortPublished { .. }
-            | Self::AutoEncryptionDuringUpgrade
             | Self::LastManager
             | Self::Volume(_)
             | Self::NotAdmitted(_)
@@ -399,7 +388,6 @@ impl CommandError {
             | Self::Template(_)
             | Self::Log(_)
             | Self::DataUsed { .. }
-            | Self::TakeoverDuringUpgrade
             | Self::NotFromSwarm(_)
             | Self::HalfMoved(_)
             | Self::Returning(_)

@@ -79,9 +79,6 @@ codes! {
     TwinWriter "twin-writer" Refusal
         "A new service of `docker stack deploy` would write beside a service with the same image repository, entry point, command and environment."
         "Deploy with `--prune`, or set the label `netd.writers=many`.";
-    UnfinishedUpgrade "unfinished-upgrade" Refusal
-        "The service has a setting that nodes of the release before would ignore."
-        "Upgrade all nodes first.";
 
     AccessChanged "access-changed" Note
         "An allowlist gains or loses entries, or a restriction ends as requested."

@@ -15,14 +15,15 @@ use crate::state::State;
 /// Gives a bypass to the services that publish these numbers now, or ends all bypasses of the numbers.
 ///
 /// # Errors
-/// For a bypass of a number that no service publishes, and for the end of one before the cluster has format 10.
+/// For a bypass of a number that no service publishes.
 pub fn set_firewall(
     draft: &mut Draft,
     numbers: &[Number],
     wanted: Firewall,
 ) -> Result<(), CommandError> {
     if wanted == Firewall::Obey {
-        return obey(draft, |bypass| numbers.contains(&bypass.number()));
+        obey(draft, |bypass| numbers.contains(&bypass.number()));
+        return Ok(());
     }
     let all = draft
         .port_candidates(numbers.iter().copied())
@@ -56,17 +57,13 @@ pub(super) fn take_stated(spec: &mut ServiceSpec) -> Result<Vec<(Bypass, Firewal
 }
 
 /// Records the options that [`take_stated`] has returned.
-pub(super) fn apply_stated(
-    draft: &mut Draft,
-    stated: &[(Bypass, Firewall)],
-) -> Result<(), CommandError> {
+pub(super) fn apply_stated(draft: &mut Draft, stated: &[(Bypass, Firewall)]) {
     for (named, wanted) in stated {
         match wanted {
-            Firewall::Obey => obey(draft, |bypass| bypass == named)?,
+            Firewall::Obey => obey(draft, |bypass| bypass == named),
             Firewall::Bypass => firewall::change(draft, |listed| listed.extend([named.clone()])),
         }
     }
-    Ok(())
 }
 
 /// Gives a bypass to the ports that a takeover brings: under dockerd they have needed no rule. The ports that the service has had
@@ -124,8 +121,6 @@ pub(super) fn reminder(
     })
 }
 
-fn obey(draft: &mut Draft, is_ended: impl Fn(&Bypass) -> bool) -> Result<(), CommandError> {
-    bypasses(draft).ok_or(BadEdge::FirewallDuringUpgrade)?;
+fn obey(draft: &mut Draft, is_ended: impl Fn(&Bypass) -> bool) {
     firewall::change(draft, |listed| listed.retain(|bypass| !is_ended(bypass)));
-    Ok(())
 }

@@ -95,11 +95,7 @@ pub fn reset_other_nodes(draft: &mut Draft, but: Id) {
     let now = draft.time();
     let others = draft.all::<Node>().filter(|it| it.id != but);
     let others: Vec<Id> = others.map(|it| it.id).collect();
-    if let Some(id) = draft
-        .cluster()
-        .filter(|_| draft.has_format_10())
-        .map(|cluster| cluster.id)
-    {
+    if let Some(id) = draft.cluster().map(|cluster| cluster.id) {
         let hosts = others.iter().map(|other| draft.node_name(*other)).collect();
         draft.change(id, |cluster: &mut crate::Cluster| {
             cluster.unreturned = hosts

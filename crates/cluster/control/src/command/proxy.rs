@@ -145,9 +145,6 @@ pub fn create_proxy(
     change: &ProxyChange,
     observed: &Observed,
 ) -> Result<(Id, Vec<String>), CommandError> {
-    if !draft.has_format_10() {
-        return Err(ProxyRefusal::DuringUpgrade.into());
-    }
     if proxy_service(draft).is_some() {
         return Err(ProxyRefusal::Exists.into());
     }

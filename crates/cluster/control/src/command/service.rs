@@ -158,7 +158,7 @@ fn release(
     ports::follow(draft, Some(&before.spec), Some(&spec));
     unnamed::follow_update(draft, before, &spec);
     let had_replicas = before.has_stopped_replicas || before.spec.mode.tasks_at_a_time(1) > 1;
-    let has_stopped_replicas = had_replicas && !has_tasks && draft.has_format_10();
+    let has_stopped_replicas = had_replicas && !has_tasks;
     draft.change(before.id, |service: &mut Service| {
         (service.update, service.runs) = (update, runs);
         service.has_stopped_replicas = has_stopped_replicas;
@@ -200,12 +200,8 @@ pub fn remove_service(draft: &mut Draft, id: Id) -> Result<(), CommandError> {
 pub(super) fn remove(draft: &mut Draft, service: &Service) {
     let spec = &service.spec;
     unnamed::leave(draft, service);
-    if draft.has_format_10() {
-        ties::leave(draft, service);
-        leave_named_volumes(draft, service);
-    } else {
-        format9::leave_ties(draft, service);
-    }
+    ties::leave(draft, service);
+    leave_named_volumes(draft, service);
     ports::follow(draft, Some(spec), None);
     draft.remove::<Service>(service.id);
 }

@@ -27,7 +27,7 @@ use crate::object::{
 };
 use crate::state::State;
 use crate::volumes::usage::joined_by;
-use crate::{encoded, format9, releases};
+use crate::{encoded, releases};
 use data::Data;
 
 pub use data::VERSION_LABEL;
@@ -140,7 +140,6 @@ pub fn deploy_stack(
     } else if step.hold.is_none() {
         change.record_refusal(&before);
     }
-    format9::store_releases(&mut change.draft, name);
     *draft = change.draft;
     Ok(change.remarks.warnings)
 }

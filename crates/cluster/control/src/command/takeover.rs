@@ -6,7 +6,6 @@ use model::spec::{MOVED_LABEL, Returned, ServiceSpec, SwarmClaim, TakeoverRecord
 
 use super::{CommandError, VolumeRefusal};
 use crate::draft::Draft;
-use crate::format9;
 use crate::object::{Meta, Network, Node, Service, Takeover, TaskState, Volume};
 use crate::state::State;
 use crate::volumes::claim::{mounts, named_mounts};
@@ -15,12 +14,9 @@ use crate::volumes::usage::may_name;
 /// Replaces the record. Returns `false`, and changes nothing, unless the new one has the next number.
 ///
 /// # Errors
-/// Before format 10, and when a move would begin for a name that a service has.
+/// When a move would begin for a name that a service has.
 pub fn write_takeover(draft: &mut Draft, mut record: TakeoverRecord) -> Result<bool, CommandError> {
-    if !draft.has_format_10() {
-        return Err(CommandError::TakeoverDuringUpgrade);
-    }
-    let before = draft.takeover().unwrap_or_default().into_owned();
+    let before = draft.takeover().cloned().unwrap_or_default();
     if record.number != before.number + 1 {
         return Ok(false);
     }
@@ -55,17 +51,10 @@ fn store(draft: &mut Draft, record: TakeoverRecord) {
 }
 
 /// Removes the record.
-///
-/// # Errors
-/// Before format 10.
-pub fn forget_takeover(draft: &mut Draft) -> Result<(), CommandError> {
-    if !draft.has_format_10() {
-        return Err(CommandError::TakeoverDuringUpgrade);
-    }
+pub fn forget_takeover(draft: &mut Draft) {
     for id in Vec::from_iter(draft.all::<Takeover>().map(|takeover| takeover.id)) {
         draft.remove::<Takeover>(id);
     }
-    Ok(())
 }
 
 /// Checks that an operator's service would take no clients from dockerd, and start beside none of its data: neither what the record
@@ -180,7 +169,7 @@ pub fn forget_returned(draft: &mut Draft, returned: Returned) {
             draft.remove::<Volume>(id);
         }
     }
-    let Some(mut record) = draft.takeover().map(std::borrow::Cow::into_owned) else {
+    let Some(mut record) = draft.takeover().cloned() else {
         return;
     };
     record
@@ -193,11 +182,7 @@ pub fn forget_returned(draft: &mut Draft, returned: Returned) {
         .claims
         .extend(returned.volumes.into_iter().map(SwarmClaim::Volume));
     (record.leaving, record.returning, record.journal) = ([].into(), [].into(), returned.journal);
-    if draft.has_format_10() {
-        store(draft, record);
-    } else {
-        format9::takeover::store(draft, record);
-    }
+    store(draft, record);
 }
 
 fn has(state: &State, service: &Service, claim: &SwarmClaim) -> bool {

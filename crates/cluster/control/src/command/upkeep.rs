@@ -130,15 +130,12 @@ pub fn rebalance(draft: &mut Draft, names: &[String]) -> Result<RebalancePlan, C
 /// Enables backups, or changes their settings. Those in another repository stop counting.
 ///
 /// # Errors
-/// When a secret is missing, or the schedule needs a later format.
+/// When a secret is missing.
 pub fn enable_backups(
     draft: &mut Draft,
     settings: BackupSettings,
     schedule: Schedule,
 ) -> Result<(), CommandError> {
-    if Schedule::needs_format_10(&schedule.expression) && !draft.has_format_10() {
-        return Err(UpkeepRefusal::ScheduleDuringUpgrade.into());
-    }
     for id in settings.secrets() {
         draft.existing::<Secret>(id)?;
     }
@@ -148,7 +145,7 @@ pub fn enable_backups(
         .and_then(|it| it.backups.as_deref())
         .cloned();
     let mut backups = known.unwrap_or_else(|| Backups {
-        key_seed: draft.has_format_10().then(|| draft.new_unlock_key()),
+        key_seed: Some(draft.new_unlock_key()),
         ..Backups::new(settings.clone(), schedule.clone())
     });
     let is_other = backups.settings.repository_id != settings.repository_id;
@@ -156,7 +153,7 @@ pub fn enable_backups(
         check_restored(draft)?;
         backups.images = None;
         // Each reader of the earlier repository of the state knows the seed.
-        backups.key_seed = backups.key_seed.map(|_| draft.new_unlock_key());
+        backups.key_seed = Some(draft.new_unlock_key());
         backups.repositories.values_mut().for_each(String::clear);
         let known = backups
             .damaged

@@ -30,7 +30,7 @@ fn newest(state: &State) -> Option<&Config> {
     configs(state).max_by_key(|config| config.meta.version)
 }
 
-pub(crate) fn read(state: &State) -> Option<TakeoverRecord> {
+fn read(state: &State) -> Option<TakeoverRecord> {
     let spec = &newest(state)?.spec;
     let list = |label| {
         let text = spec.labels.get(label).map_or("", String::as_str);
@@ -61,18 +61,6 @@ fn read_claim(text: &str) -> Option<SwarmClaim> {
             SwarmClaim::Port(number.parse().ok()?, protocol.to_owned())
         }
     })
-}
-
-/// Stores the journal and the claims of a restored record.
-pub(crate) fn store(draft: &mut Draft, record: TakeoverRecord) {
-    if let Some(mut config) = newest(draft).cloned() {
-        let claims = Vec::from_iter(record.claims.iter().map(ToString::to_string));
-        let labels = &mut config.spec.labels;
-        labels.insert(CLAIMS.to_owned(), claims.join(","));
-        labels.retain(|label, _| ![LEAVING, RETURNING].contains(&label.as_str()));
-        config.spec.data = record.journal.into_bytes();
-        draft.put(config);
-    }
 }
 
 fn is_of_takeover(label: &str, value: &str) -> bool {
@@ -132,19 +120,8 @@ fn moved_services(state: &State) -> BTreeMap<String, MovedService> {
     specs.filter(|spec| has_labels(spec)).map(entry).collect()
 }
 
-/// Keeps the added constraints through a deploy, unless its file names a node.
-pub(crate) fn keep_pins(present: &ServiceSpec, spec: &mut ServiceSpec) {
-    if let Some(label) = present.labels.get(PINS)
-        && !spec.labels.contains_key(PINS)
-        && !spec.is_pinned()
-    {
-        spec.labels.insert(PINS.to_owned(), label.clone());
-        spec.task.placement.constraints.extend(pins(present));
-    }
-}
-
-/// Makes the record, when the format has been raised. Tasks stay as they are.
-pub(crate) fn migrate(draft: &mut Draft) {
+/// Makes the record.
+pub(super) fn migrate(draft: &mut Draft) {
     let without_journal = || {
         let services = Some(moved_services(draft)).filter(|all| !all.is_empty())?;
         Some(TakeoverRecord {

@@ -20,15 +20,12 @@ const GRACE: Duration = Duration::from_millis(300);
 pub struct HeartbeatPeriod(Duration);
 
 impl HeartbeatPeriod {
-    /// That of small clusters, of format 9, and of each session at its start.
+    /// That of small clusters, and of each session at its start.
     pub const SHORTEST: Self = Self(Duration::from_millis(500));
 
     /// The period for the size of a cluster.
     #[must_use]
     pub fn of(state: &State) -> Self {
-        if !state.has_format_10() {
-            return Self::SHORTEST;
-        }
         let nodes = state.node_count();
         let step = PERIODS.into_iter().find(|(most, _)| nodes <= *most);
         Self(step.map_or(LONGEST, |(_, millis)| Duration::from_millis(millis)))
@@ -73,13 +70,11 @@ impl Default for HeartbeatPeriod {
 
 #[cfg(test)]
 mod tests {
-    use formats::Format;
-
     use super::*;
     use crate::testing::World;
 
     #[test]
-    fn only_large_clusters_of_format_10_have_rare_heartbeats_and_slow_failover() {
+    fn only_large_clusters_have_rare_heartbeats_and_slow_failover() {
         for (nodes, expected) in [
             (32, [500, 1500, 15_000]),
             (33, [1000, 2500, 16_500]),
@@ -90,8 +85,6 @@ mod tests {
             world.decide(|draft| {
                 (1..=nodes).for_each(|number| draft.put(crate::testing::node(number)));
             });
-            assert_eq!(HeartbeatPeriod::of(&world.state), HeartbeatPeriod::SHORTEST);
-            world.decide(|draft| draft.raise(Format::NEWEST));
             let period = HeartbeatPeriod::of(&world.state);
             let timeout = |gossip| period.timeout(ClusterSpec::HEARTBEAT, gossip);
             let times = [

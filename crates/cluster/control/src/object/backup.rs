@@ -39,7 +39,7 @@ pub struct Backups {
     pub check: BackupRecord,
     /// The errors of the last checks of earlier repositories, by their IDs.
     pub damaged: BTreeMap<String, String>,
-    /// The keys of nodes derive from it. Format 9 has none: all nodes get the password of one repository.
+    /// The keys of nodes derive from it. Only data of format 9 has none, until its migration.
     #[serde(default)]
     pub key_seed: Option<UnlockKey>,
     /// The secret whose password workers have been sent in format 9.

@@ -77,12 +77,10 @@ pub struct FloatingAddress {
 }
 
 impl FloatingAddress {
-    /// Whether nodes may forward a port of a service. In format 9, that also depends on the service's nodes.
+    /// Whether nodes may forward a port of a service.
     pub(crate) fn may_forward(&self, service: &str, port: HostPort) -> bool {
-        match &self.forwards {
-            Some(forwards) => forwards.contains(service, port),
-            None => self.ports == ForwardedPorts::All || self.ports.listed().contains(&port),
-        }
+        let forwards = self.forwards.as_ref();
+        forwards.is_some_and(|forwards| forwards.contains(service, port))
     }
 }
 

@@ -65,7 +65,7 @@ impl Node {
     }
 
     /// The address to which other nodes send the packets of tasks; unspecified before the node's first session. On a host
-    /// with several addresses the session may come from another one, but that is all that a node of 0.10.0 reveals.
+    /// with several addresses the session may come from another one, but that is all that the record has until the node reports.
     #[must_use]
     pub fn advertised(&self) -> IpAddr {
         self.description.advertised().unwrap_or(self.status.address)

@@ -6,7 +6,7 @@ use model::Id;
 use model::spec::{Labels, PublishSpec, ServiceSpec};
 use serde::{Deserialize, Serialize};
 
-use super::{Meta, Network, Outcome, Release, Revision};
+use super::{Meta, Outcome, Release, Revision};
 use crate::Time;
 
 /// The label with the name of an object's stack, as `docker stack` sets it.
@@ -20,7 +20,7 @@ pub fn stack_of(labels: &Labels) -> Option<&str> {
 
 /// The history of a stack. It exists while the stack has services, a deploy holds it, or it has records of removed services.
 ///
-/// Fields that name format 9 are read by `crate::format9`. Those that are unused have to stay, like all stored fields.
+/// Fields that name format 9 are read by `crate::format9`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StackHistory {
     pub id: Id,
@@ -43,33 +43,18 @@ pub struct StackHistory {
     /// Whether a rollback has begun and not finished. A further one goes on with it.
     #[serde(default)]
     pub is_rolling_back: bool,
-    /// Unused.
-    #[serde(default)]
-    pub is_stalled: bool,
     /// Format 9: the nodes of the directories that removed services have written, by their paths.
     #[serde(default)]
     pub removed_ties: BTreeMap<String, model::spec::Constraint>,
     /// Format 9: the restricted ports of removed services.
     #[serde(default)]
     pub removed_ports: Vec<PublishSpec>,
-    /// Unused.
-    #[serde(default)]
-    pub removed_endpoints: BTreeMap<String, Vec<PublishSpec>>,
     /// Format 9: the removed services that have had constraints from a takeover.
     #[serde(default)]
     pub removed_services: Vec<PrunedService>,
-    /// Unused.
-    #[serde(default)]
-    pub applied_since: Option<Time>,
-    /// Unused.
-    #[serde(default)]
-    pub was_forced: bool,
     /// Format 9: whether `previous` is an unfinished deploy that a rollback has undone.
     #[serde(default)]
     pub is_previous_unfinished: bool,
-    /// Unused.
-    #[serde(default)]
-    pub refusals: BTreeMap<String, (Time, String)>,
     /// The oldest first.
     #[serde(default)]
     pub releases: Vec<Release>,
@@ -83,9 +68,6 @@ pub struct StackHistory {
 pub struct PrunedService {
     pub(crate) spec: ServiceSpec,
     pub(crate) time: Time,
-    /// Unused.
-    #[serde(default)]
-    pub(crate) networks: Vec<Network>,
 }
 
 impl StackHistory {
@@ -100,15 +82,10 @@ impl StackHistory {
             changed_by_others: Vec::new(),
             volume_groups: Vec::new(),
             is_rolling_back: false,
-            is_stalled: false,
             removed_ties: BTreeMap::new(),
             removed_ports: Vec::new(),
-            removed_endpoints: BTreeMap::new(),
             removed_services: Vec::new(),
-            applied_since: None,
-            was_forced: false,
             is_previous_unfinished: false,
-            refusals: BTreeMap::new(),
             releases: Vec::new(),
             running: 0,
         }

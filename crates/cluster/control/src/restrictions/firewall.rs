@@ -10,7 +10,7 @@ use crate::draft::Draft;
 use crate::object::{Edge, Published, Service};
 use crate::state::State;
 
-/// The recorded bypasses; `None` while all ports bypass, until the cluster has format 10.
+/// The recorded bypasses; `None` in data of format 9, where all ports bypass.
 #[must_use]
 pub fn bypasses(state: &State) -> Option<&BTreeSet<Bypass>> {
     match &state.get::<Edge>(Edge::ID)?.bypasses {
@@ -21,7 +21,7 @@ pub fn bypasses(state: &State) -> Option<&BTreeSet<Bypass>> {
 
 /// Starts the record with the ports that exist: in an upgraded cluster they have needed no rule so far.
 pub(crate) fn begin(draft: &mut Draft) {
-    if draft.has_format_10() && draft.cluster().is_some() && bypasses(draft).is_none() {
+    if draft.cluster().is_some() && bypasses(draft).is_none() {
         let services = draft.all::<Service>();
         let existing = services.flat_map(|service| of_service(draft, service));
         store(draft, existing.collect());
@@ -52,8 +52,9 @@ pub(crate) fn of_service(state: &State, service: &Service) -> Vec<Bypass> {
         .collect()
 }
 
-/// Changes the record, if it has begun.
+/// Changes the record.
 pub(crate) fn change(draft: &mut Draft, change: impl FnOnce(&mut BTreeSet<Bypass>)) {
+    begin(draft);
     if let Some(present) = bypasses(draft) {
         let mut next = present.clone();
         change(&mut next);

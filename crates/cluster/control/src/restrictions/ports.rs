@@ -220,9 +220,6 @@ fn settle(
         port.is_within_labels = untouched.map_or(has_both, |known| known.is_within_labels);
         (port.from, port.rate, port.addresses) = (limits.from, limits.rate, limits.addresses);
     }
-    if !state.has_format_10() {
-        format9::store_limits(spec);
-    }
 }
 
 /// Completes the ports of a request with their rules.
@@ -302,10 +299,8 @@ pub(crate) fn follow(draft: &mut Draft, old: Option<&ServiceSpec>, new: Option<&
         .iter()
         .filter(|port| !Limits::of(port).is_open())
     {
-        match number(port).filter(|number| !has.contains(number)) {
-            Some(number) if draft.has_format_10() => store(draft, number, Limits::of(port)),
-            Some(_) => format9::store_port_rule(draft, old, port),
-            None => {}
+        if let Some(number) = number(port).filter(|number| !has.contains(number)) {
+            store(draft, number, Limits::of(port));
         }
     }
 }

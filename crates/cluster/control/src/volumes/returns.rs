@@ -21,7 +21,7 @@ pub(crate) fn take(draft: &mut Draft, volume: &Volume, node: Id) {
     let owner = volume.owner.and_then(|owner| draft.get::<Node>(owner));
     let is_from_backup =
         owner.is_some_and(|owner| [IN_OLD_CLUSTER, LOST].contains(&owner.status.message.as_str()));
-    if is_from_backup && draft.has_format_10() {
+    if is_from_backup {
         draft.change(volume.id, |volume: &mut Volume| {
             volume.returned = Some(node)
         });

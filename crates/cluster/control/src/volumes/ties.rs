@@ -2,7 +2,6 @@
 //!
 //! A node reports the directories of a service's only task, and a deploy states those of relative paths.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use model::Id;
@@ -19,7 +18,7 @@ use crate::state::State;
 pub(crate) const MAX_TIES: usize = 256;
 
 /// The value of [`ServiceSpec::DATA_DIRS`] in format 9, which names no targets.
-pub(crate) const ALL_TARGETS: &str = "node";
+const ALL_TARGETS: &str = "node";
 
 impl Tie {
     /// The constraint that has the same effect.
@@ -62,24 +61,10 @@ impl Tie {
 }
 
 impl Service {
-    /// All its ties, also where format 9 has them as a constraint.
-    #[must_use]
-    pub fn all_ties(&self) -> Cow<'_, [Tie]> {
-        if self.spec.tie().is_none() {
-            return Cow::Borrowed(&self.ties);
-        }
-        let mut ties = stated(&self.spec);
-        for tie in &mut ties {
-            tie.has_files = self.data_dirs.contains(&tie.source);
-        }
-        Cow::Owned(ties)
-    }
-
     /// The ties that hold for its spec.
     #[must_use]
     pub fn holding_ties(&self) -> Vec<Tie> {
-        let ties = self.all_ties();
-        let holding = holding(&ties, &self.spec);
+        let holding = holding(&self.ties, &self.spec);
         holding.map(|(_, tie)| tie.clone()).collect()
     }
 
@@ -184,7 +169,7 @@ pub(crate) fn by_host_name(state: &State, mut ties: Vec<Tie>) -> Vec<Tie> {
 
 /// Takes a node's report of the directories with which it has started a task, by their `targets`.
 pub(crate) fn note(draft: &mut Draft, task: &Task, targets: &[String]) {
-    if mounts(&task.spec).next().is_none() || !draft.has_format_10() {
+    if mounts(&task.spec).next().is_none() {
         return;
     }
     // A command that ends a tie replaces the tasks, whose reports may be repeated.
@@ -289,12 +274,12 @@ pub(crate) fn has_one_writer(service: &Service) -> bool {
     writes_any(service)
         || spec.mode == Mode::Global && keeps_unnamed(spec) && !service.unnamed_volumes.is_empty()
         || spec.mode == (Mode::Replicated { replicas: 1 })
-            && holding(&service.all_ties(), spec).any(|(mount, _)| !mount.is_read_only)
+            && holding(&service.ties, spec).any(|(mount, _)| !mount.is_read_only)
 }
 
 /// Keeps the ties of a service that is removed, for the next one with its name.
 pub(crate) fn leave(draft: &mut Draft, service: &Service) {
-    let ties = by_host_name(draft, service.all_ties().into_owned());
+    let ties = by_host_name(draft, service.ties.clone());
     if !ties.is_empty() {
         let left = LeftTies {
             id: draft.new_id(),

@@ -81,7 +81,7 @@ async fn three_closed_managers(format: Format) -> (Cluster, u64) {
     (cluster, leader.id())
 }
 
-/// Creates a service with a label that only format 9 can record.
+/// Creates a service with a label that older formats cannot record.
 fn create_scheduled(draft: &mut Draft) -> Result<Id, command::CommandError> {
     assert!(draft.format() >= Format::FLOOR);
     let mut spec = ServiceSpec::new("nightly".parse().unwrap(), &["true"]);

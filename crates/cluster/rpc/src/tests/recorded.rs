@@ -1,4 +1,4 @@
-//! Messages of format 9, which 0.10.0 sends. They are never edited: nodes of both releases read each
+//! Messages of format 10, which 0.11.0 sends. They are never edited: nodes of both releases read each
 //! other's messages.
 
 use control::ca::KeyId;
@@ -11,7 +11,7 @@ use super::*;
 use crate::{GossipKeys, Message};
 
 /// One message per line, in hexadecimal.
-const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/session-9.txt");
+const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/session-10.txt");
 
 fn hex<T: Message>(format: Format, message: &T) -> String {
     let bytes = message.encode(format, Unknown::Refuse).unwrap();
@@ -41,7 +41,7 @@ fn description() -> Description {
         memory_bytes: 4 << 30,
         generic: [("gpu".to_owned(), 1)].into(),
         labels: [("disk".to_owned(), "ssd".to_owned())].into(),
-        version: "0.10.0".to_owned(),
+        version: "0.11.0".to_owned(),
     }
 }
 

@@ -3,13 +3,12 @@
 //! Only the services that an address names answer on it. A node closes the ports of its other tasks there, so that a
 //! failover exposes nothing.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use dataplane::{Published, Service};
-use model::edge::{Edge, Eligible, Floating, Forwards, HostPort, HostService};
+use model::edge::{Edge, Eligible, Forwards, HostPort};
 use model::persistent::OrdMap;
 use model::{BackendId, BackendState, Family, NodeName, PublishMode, ServiceName, Sources};
 use topology::{Frontend, FrontendKind};
@@ -82,8 +81,9 @@ impl Forwarding {
     fn best(&self, part: &Part<'_>) -> BTreeMap<Published, (Tier, Service)> {
         let mut best = BTreeMap::<_, (Tier, _)>::new();
         let (edge, eligible) = &self.input;
+        let nothing = Forwards::default();
         for (address, floating) in &edge.addresses {
-            let forwards = self.forwards(part, *address, floating);
+            let forwards = floating.forwards.as_ref().unwrap_or(&nothing);
             // Until the election has seen an address, the ports of the node's own servers are not known.
             let is_kept = |port| {
                 !eligible.nodes.contains_key(address) || eligible.own_ports.kept.contains(&port)
@@ -126,31 +126,6 @@ impl Forwarding {
             }
         }
         best
-    }
-
-    /// The record of an address, which the leader stores only once the cluster has format 10.
-    fn forwards<'a>(
-        &self,
-        part: &Part<'_>,
-        address: IpAddr,
-        floating: &'a Floating,
-    ) -> Cow<'a, Forwards> {
-        if let Some(forwards) = &floating.forwards {
-            return Cow::Borrowed(forwards);
-        }
-        let eligible = self.input.1.nodes.get(&address).into_iter().flatten();
-        let eligible = eligible.map(NodeName::as_str).collect();
-        let services = self.ports(part, address).map(|(name, frontend, port)| {
-            let nodes = frontend.backends.iter().filter_map(|id| node_of(part, *id));
-            HostService {
-                name: owner(name),
-                ports: vec![port],
-                nodes: nodes.map(NodeName::as_str).collect(),
-            }
-        });
-        let converted =
-            Forwards::of_format_9(&floating.ports, &floating.places, &eligible, services);
-        Cow::Owned(converted)
     }
 
     /// The ports in host mode that could answer on an address.

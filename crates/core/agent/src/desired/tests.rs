@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use dataplane::policy::Peer;
 use dataplane::*;
-use model::edge::{Edge, Eligible, Floating, ForwardedPorts, Forwards};
+use model::edge::{Edge, Eligible, Floating, Forwards};
 
 use super::entries::algorithm;
 use super::*;
@@ -205,11 +205,6 @@ fn a_host_port_answers_on_an_address_only_if_that_names_it() {
             ..Floating::default()
         }
     };
-    let of_format_9 = |ports, place: &str| Floating {
-        ports,
-        places: [("web".to_owned(), Some([place.to_owned()].into()))].into(),
-        ..Floating::default()
-    };
     // Without an entry, the node answers as on its own addresses. An entry without backends refuses clients.
     let (forwarded, closed) = (Some((1, Some(8))), Some((0, None)));
     for (topology, floating, expected) in [
@@ -220,11 +215,8 @@ fn a_host_port_answers_on_an_address_only_if_that_names_it() {
         (&both, named("web", &[]), None),
         (&both, named("web", &[8081]), closed),
         (&both, named("other", &[]), closed),
-        (&remote, of_format_9(ForwardedPorts::All, "n1"), forwarded),
-        (&remote, of_format_9(ForwardedPorts::All, "n2"), None),
-        (&remote, of_format_9(ForwardedPorts::Unset, "n1"), None),
-        (&both, of_format_9(ForwardedPorts::All, "n2"), None),
-        (&both, of_format_9(ForwardedPorts::Unset, "n1"), None),
+        (&remote, Floating::default(), None),
+        (&both, Floating::default(), closed),
     ] {
         let edge = Edge {
             addresses: [(key.address, floating.clone())].into(),

@@ -122,9 +122,7 @@ fn check_medium(desired: &Desired, facts: &Facts, link: &LinkName) -> Result<(),
 fn own(desired: &Desired, facts: &Facts) -> Linked<Vtep> {
     let is_native = check_decapsulation(desired, facts).is_ok();
     let has_networks = !desired.encryption.networks.is_empty();
-    let tunnel = facts
-        .encrypted
-        .filter(|_| is_native && has_networks && !desired.encryption.uses_device);
+    let tunnel = facts.encrypted.filter(|_| is_native && has_networks);
     let flags = [
         (is_native, vtep::NATIVE),
         (is_native && facts.loopback.is_open, vtep::LOOPBACK),

@@ -338,8 +338,7 @@ impl Election {
                 let absent = earlier.filter(|node| nodes.is_absent(node));
                 standbys.add(*address, &peers, absent.cloned().collect());
             }
-            let of_address = eligible.nodes.entry(*address).or_default();
-            nodes.note_eligible((spec, state.claim()), &peers, of_address);
+            eligible.nodes.entry(*address).or_default();
             let here = round.host.addresses.leased.get(address).copied();
             let others = nodes.holders(&peers);
             holders.extend(others.map(|others| (*address, Holders { here, others })));

@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use model::edge::{Floating, InterfaceError};
 use model::{NodeName, Sources};
 
 use super::input::{Members, Placement, PublishedService};
-use super::{Claim, Offer, Peer, Side, Stance};
+use super::{Claim, Offer, Peer, Side};
 use crate::Presence;
 
 pub(super) struct Nodes<'a> {
@@ -99,41 +98,6 @@ impl<'a> Nodes<'a> {
         holders
             .map(|peer| peer.offer.and(self.underlay(peer.name)))
             .collect()
-    }
-
-    /// Updates the eligible nodes of an address from the claims. A node that restarts or has no carrier stays as it was.
-    pub(super) fn note_eligible(
-        &self,
-        (spec, own): (&Floating, &Claim),
-        peers: &[Peer<'_>],
-        eligible: &mut BTreeSet<NodeName>,
-    ) {
-        // Gossip forgets a lost node after a day, and managers only when it is removed.
-        let places = || spec.places.values().flatten();
-        eligible.retain(|node| {
-            self.may_exist(node) || places().any(|names| names.contains(node.as_str()))
-        });
-        let others = peers
-            .iter()
-            .map(|peer| (peer.name, &peer.claim, peer.offer));
-        for (name, claim, offer) in others.chain([(self.name, own, self.offer)]) {
-            let is_eligible = match &claim.stance {
-                Stance::Unfit(reason) if InterfaceError::is_about_carrier(reason) => {
-                    eligible.contains(name)
-                }
-                Stance::Unfit(reason) => {
-                    ![Floating::UNMATCHED, Floating::WITHHELD].contains(&&**reason)
-                        && !InterfaceError::is_about_interface(reason)
-                }
-                Stance::Holder(_) | Stance::Standby => true,
-                Stance::Conflict(_) => eligible.contains(name),
-            };
-            if !is_eligible {
-                eligible.remove(name);
-            } else if offer.is_some() {
-                eligible.insert(name.clone());
-            }
-        }
     }
 
     /// Updates the nodes' `ingress_from` from their offers.

@@ -1,4 +1,4 @@
-//! The record `site/NAME`: the HTTP routes of a service. Releases before 0.11.0 ignore it.
+//! The record `site/NAME`: the HTTP routes of a service.
 
 use std::sync::Arc;
 

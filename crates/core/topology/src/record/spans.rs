@@ -1,7 +1,6 @@
 //! Published ports that are too many for the record of their service, as ranges.
 //!
-//! The records are `spans/0/NAME`, `spans/1/NAME` and so on. Releases before 0.9.0 ignore them, and
-//! could not publish such a service at all.
+//! The records are `spans/0/NAME`, `spans/1/NAME` and so on.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
 //! The record `starting/NAME`: the backends of a service that are not healthy yet.
-//!
-//! Release 0.10.0 ignores this record, but would refuse a service that has a backend in that state.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Records with a node's zone, and with the preference, the rates and the canary's share of its services. Releases before 0.9 ignore them.
+//! Records with a node's zone, and with the preference, the rates and the canary's share of its services.
 
 use std::sync::Arc;
 

@@ -1,6 +1,4 @@
 //! The record `targets/NAME`: the backends of a service that keep the targets of its previous release.
-//!
-//! Releases before 0.10.0 ignore it, and dial the service's target.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -24,8 +24,6 @@ pub(super) const IGNORED: &str = "ignored";
 const MAX_TEXT: u64 = 16 << 20;
 /// The setuid and setgid bits of a mode.
 const SET_ID: u32 = 0o6000;
-/// The name that netctl gives the Dockerfile in a context.
-const NETCTL_DOCKERFILE: &str = ".netd.Dockerfile";
 
 #[derive(Debug)]
 pub(super) struct Context {
@@ -68,12 +66,7 @@ impl Context {
             text => Rules::parse(&text?).map(Some),
         };
         fs::write(self.work.join(IGNORED), "")?;
-        let mut own_rules = read(&format!("{dockerfile}.dockerignore"))?;
-        // `stack deploy` of netctl 0.10.0 lists the files that it has added there.
-        if own_rules.is_none() && dockerfile == NETCTL_DOCKERFILE {
-            own_rules = read(".containerignore")?;
-        }
-        if let Some(rules) = own_rules {
+        if let Some(rules) = read(&format!("{dockerfile}.dockerignore"))? {
             let root = self.work.join(CONTEXT);
             for entry in WalkDir::new(&root).min_depth(1).contents_first(true) {
                 let entry = entry?;
@@ -286,8 +279,8 @@ mod tests {
             ("Dockerfile", "Dockerfile.dockerignore", true),
             ("Dockerfile", ".containerignore", false),
             ("Dockerfile", "Dockerfile.containerignore", false),
-            (NETCTL_DOCKERFILE, ".netd.Dockerfile.dockerignore", true),
-            (NETCTL_DOCKERFILE, ".containerignore", true),
+            (".netd.Dockerfile", ".netd.Dockerfile.dockerignore", true),
+            (".netd.Dockerfile", ".containerignore", false),
         ] {
             let work = tempfile::tempdir().unwrap();
             let root = work.path().join(CONTEXT);

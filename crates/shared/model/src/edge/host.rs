@@ -41,12 +41,6 @@ pub enum InterfaceError {
 }
 
 impl InterfaceError {
-    /// Whether a text is that of [`Self::NoCarrier`].
-    #[must_use]
-    pub fn is_about_carrier(text: &str) -> bool {
-        text.ends_with(&Self::NoCarrier(String::new()).to_string())
-    }
-
     /// Whether a text says that a node has no usable interface.
     #[must_use]
     pub fn is_about_interface(text: &str) -> bool {

@@ -99,7 +99,7 @@ fn unit(name: &str) -> Option<(u64, DurationSyntax)> {
     };
     let syntax = match name {
         "ns" | "us" | "µs" | "ms" | "s" | "m" | "h" => Go,
-        // The Greek letter: nodes of 0.10.0 read only the micro sign in log options.
+        // The Greek letter: nodes of 0.11.0 read only the micro sign in log options.
         "d" | "w" | "μs" => Compose,
         _ => Words,
     };

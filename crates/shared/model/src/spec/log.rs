@@ -260,7 +260,7 @@ fn boolean(text: &str) -> Option<bool> {
 }
 
 fn bytes(text: &str) -> Option<u64> {
-    // Managers accept only what nodes of 0.10.0 read, which refuse a sign and petabytes.
+    // Managers accept only what all nodes of a mixed cluster read, and 0.11.0 refuses a sign and petabytes.
     let size = parse_size(text).ok()?;
     (size > 0 && !text.contains(['+', 'p', 'P'])).then_some(size)
 }

@@ -21,11 +21,7 @@ const MISSING: &str = "the repository lacks the last backup: if the repository i
 
 /// The path of the repository that gets the next backup of a subject.
 pub(super) fn path_of(state: &State, subject: Subject) -> String {
-    let backups = state
-        .cluster()
-        .and_then(|cluster| cluster.backups.as_deref());
     match subject.data(state) {
-        _ if backups.is_none_or(|backups| backups.key_seed.is_none()) => SHARED.to_owned(),
         Some(data) if data.is_unnamed => layout::unnamed_of(&data.node),
         Some(_) | None => layout::path_of(subject.name(state)),
     }
@@ -214,7 +210,7 @@ impl BackupSession {
     /// The key of a repository for the node that has its data. If it is not known to work, it is added first.
     pub(super) async fn node_key(&self, path: &str) -> Result<NodeKey, Refusal> {
         let seed = self.backups.key_seed.as_ref().ok_or_else(|| {
-            failed("a worker cannot get the key for this backup: the cluster still has nodes of 0.10.0; upgrade them with `netctl cluster upgrade`, or remove them")
+            failed("a worker cannot get the key for this backup: the leader has not made the keys of the nodes yet; try again")
         })?;
         // The record may be newer than this session.
         let state = self.manager.state();

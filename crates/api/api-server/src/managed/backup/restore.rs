@@ -339,7 +339,7 @@ pub(super) async fn install(
 ) -> Result<(), Refusal> {
     check_jobs(&session.state, &picks)?;
     // A key opens a whole repository, so a worker gets none to that of format 9, or to that of other data.
-    let needs_copies = session.backups.key_seed.is_some() && !session.is_manager(node);
+    let needs_copies = !session.is_manager(node);
     let is_foreign =
         |pick: &Pick| pick.snapshot.repository == SHARED || pick.snapshot.name != pick.name;
     for pick in picks

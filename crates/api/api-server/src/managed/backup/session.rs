@@ -163,7 +163,7 @@ impl BackupSession {
             keys.insert((*path).to_owned(), self.node_key(path).await?);
         }
         let mut repository = self.access();
-        if self.backups.key_seed.is_some() && !(paths.contains(&SHARED) && self.is_manager(node)) {
+        if !(paths.contains(&SHARED) && self.is_manager(node)) {
             repository.password = Contents::default();
             if keys.is_empty() {
                 repository.credentials = Contents::default();

@@ -146,7 +146,7 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
                 String::new(),
                 Verdict::Warn,
                 text,
-                "see the changelog of 0.11.0".to_owned(),
+                "see the checklist of the upgrade to 0.11.0".to_owned(),
             )
         }))
         .chain(backups::returned_copies(state).into_iter().map(|it| {

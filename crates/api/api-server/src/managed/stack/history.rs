@@ -64,7 +64,7 @@ pub(crate) async fn history(
             .map(|tie| (tie.source.clone(), format!("node.hostname=={}", tie.node)))
             .collect(),
         releases: releases.collect(),
-        ties: Some(ties),
+        ties,
     })
 }
 
@@ -95,7 +95,7 @@ fn ties(state: &State, stack: &str) -> Vec<api::Tie> {
         all.extend(ties.iter().map(|tie| service::tie(state, service, tie)))
     };
     for member in stack_members::<Service>(state, stack) {
-        add(member.spec.name.as_str(), &member.all_ties());
+        add(member.spec.name.as_str(), &member.ties);
         add(member.spec.name.as_str(), &unreported(state, &member));
     }
     for left in state
@@ -119,7 +119,7 @@ fn unreported(state: &State, service: &Service) -> Vec<Tie> {
     let Some(node) = task.and_then(|task| task.node) else {
         return Vec::new();
     };
-    let known = service.all_ties();
+    let known = &service.ties;
     let mounts = service
         .spec
         .task

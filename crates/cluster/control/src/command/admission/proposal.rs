@@ -12,10 +12,10 @@ use crate::command::CommandError;
 use crate::command::finding::{Code, Finding};
 use crate::object::{Service, Tie, UnnamedVolumes};
 use crate::releases::verdict::is_done;
+use crate::restrictions;
 use crate::restrictions::ports::Limits;
 use crate::state::State;
 use crate::volumes::unnamed;
-use crate::{format9, restrictions};
 
 /// Most ports that get a note each.
 pub(super) const MAX_PORTS: usize = 20;
@@ -59,9 +59,6 @@ impl Proposal {
             proposal.keep_settings(state, &request.verb);
         } else if request.verb.is_rollback() {
             proposal.keep_restrictions(state);
-        }
-        if !state.has_format_10() {
-            format9::store_ties(&mut proposal.spec, std::mem::take(&mut proposal.ties));
         }
         Ok(proposal)
     }
@@ -132,9 +129,6 @@ impl Proposal {
         let Some(present) = self.present.as_deref() else {
             return;
         };
-        if !state.has_format_10() {
-            format9::takeover::keep_pins(&present.spec, &mut self.spec);
-        }
         if matches!(verb, Verb::Update { .. }) {
             let completed = keep_completed(state, present, &mut self.spec);
             self.findings.extend(Code::KeptSetting.each(completed));

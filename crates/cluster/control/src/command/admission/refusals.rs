@@ -11,8 +11,6 @@ use crate::command::finding::{Code, Finding};
 use crate::command::labels::prefixed_restrictions;
 use crate::command::volume::{common_data, new_obstacles, rivals};
 use crate::object::{LeftTies, Service, Slot, Volume, stack_of};
-use crate::run_timeout;
-use crate::schedule::Schedule;
 use crate::state::State;
 use crate::volumes::claim::{self, ScopeLabel, data_mounts, is_single, mounts};
 use crate::volumes::ties::{binds, follows_reports, holding};
@@ -31,7 +29,6 @@ pub(super) fn before_change(
         .iter()
         .filter(|finding| finding.is_refusal());
     let mut refusals = Vec::from_iter(found.cloned());
-    refusals.extend(unfinished_upgrade(state, &proposal.spec));
     refusals.extend(super::shared_network::refusal(state, &proposal.spec));
     refusals.extend(super::routes::taken(
         state,
@@ -57,35 +54,6 @@ pub(super) fn before_change(
 /// Refuses an update after which a task with data would wait until a person acts. A deploy lists such waits in its plan.
 pub(super) fn after_change(before: &State, after: &State, proposal: &Proposal) -> Vec<Finding> {
     Code::NoNode.each(new_obstacles(before, after, &proposal.spec))
-}
-
-/// Nodes of the release before would ignore these settings, and so open a port or a route, end a schedule, or let a run go on.
-fn unfinished_upgrade(state: &State, spec: &ServiceSpec) -> Option<Finding> {
-    let has_address = spec
-        .endpoint
-        .ports
-        .iter()
-        .any(|port| !port.addresses.is_empty());
-    let shared = spec
-        .task
-        .network_provider()
-        .map(|_| "the network of another service");
-    let schedule = spec
-        .any_label(ServiceSpec::SCHEDULE)
-        .filter(|expression| Schedule::needs_format_10(expression))
-        .map(|_| "a schedule with `@every` or a time zone in it");
-    let limit = run_timeout::stated(spec).ok().flatten();
-    let setting = has_address
-        .then_some("a port on one address")
-        .or(shared)
-        .or(spec.has_routes().then_some("a route"))
-        .or(schedule)
-        .or(limit.map(|_| "a time limit"))
-        .filter(|_| !state.has_format_10())?;
-    Some(Code::UnfinishedUpgrade.with(format!(
-        "service {} has {setting}, which needs release 0.11.0 on all nodes: finish `netctl cluster upgrade`",
-        spec.name
-    )))
 }
 
 /// Rule 3: further tasks would start on empty copies of a single task's files, or write beside it.

@@ -17,19 +17,15 @@ use crate::testing::{World, port, put, service, with_directory, with_stated_tie,
 const OFFICE: &str = "192.0.2.0/24";
 
 /// The nodes n1 and n2, with an ingress network.
-fn cluster_of(format: Format) -> World {
+fn cluster() -> World {
     let mut world = World::with_nodes(2);
-    world.decide(|draft| draft.raise(format));
+    world.decide(|draft| draft.raise(Format::NEWEST));
     let ingress = NetworkSpec {
         ingress: true,
         ..NetworkSpec::named("ingress".parse().unwrap())
     };
     world.ask(|draft| create_network(draft, ingress)).unwrap();
     world
-}
-
-fn cluster() -> World {
-    cluster_of(Format::NEWEST)
 }
 
 fn plain(name: &str) -> ServiceSpec {

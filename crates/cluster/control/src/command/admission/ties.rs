@@ -16,7 +16,7 @@ pub(super) fn complete(state: &State, proposal: &mut Proposal, request: &Request
     let mut stated = take_stated(state, &mut proposal.spec);
     let (spec, name) = (&proposal.spec, &proposal.spec.name);
     let mut ties = match &proposal.present {
-        Some(present) => by_host_name(state, present.all_ties().into_owned()),
+        Some(present) => by_host_name(state, present.ties.clone()),
         None => state
             .named::<LeftTies>(name.as_str())
             .map(|left| left.ties.clone())

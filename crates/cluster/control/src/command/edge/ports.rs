@@ -4,14 +4,13 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use model::edge::{ForwardedPorts, Forwards, HostPort, port_names};
+use model::edge::{Forwards, HostPort, port_names};
 use model::spec::ServiceSpec;
 use model::{PublishMode, ServiceName};
 
 use super::{BadEdge, change};
 use crate::command::CommandError;
 use crate::draft::Draft;
-use crate::format9;
 use crate::object::{Edge, FloatingAddress, Node, NodeContainers, Service, StandalonePort};
 use crate::state::State;
 
@@ -22,7 +21,7 @@ const MAX_NAMES: usize = 20;
 /// as `53/udp`, which stands for the service that publishes it now.
 ///
 /// # Errors
-/// When the address does not exist, an entry names no single service, or the cluster's format cannot store the list.
+/// When the address does not exist, or an entry names no single service.
 pub fn set_forwards(
     draft: &mut Draft,
     address: IpAddr,
@@ -45,20 +44,11 @@ pub fn set_forwards(
         }
     }
     forwards.services.extend(whole);
-    let has_record = draft.has_format_10();
-    if !has_record && !entries.is_empty() {
-        return Err(BadEdge::ForwardDuringUpgrade.into());
-    }
     change(draft, |edge| {
         let known = edge.addresses.get_mut(&address);
         let floating = known.ok_or(BadEdge::NoAddress(address))?;
-        if has_record {
-            floating.forwards = Some(forwards);
-            floating.withheld.clear();
-        } else {
-            floating.ports = ForwardedPorts::Listed(Vec::new());
-            floating.places.clear();
-        }
+        floating.forwards = Some(forwards);
+        floating.withheld.clear();
         Ok(floating.clone())
     })
 }
@@ -123,7 +113,7 @@ impl<'a> Exposure<'a> {
     pub fn of(state: &'a State, address: IpAddr, floating: &'a FloatingAddress) -> Self {
         let forwards = match &floating.forwards {
             Some(forwards) => Cow::Borrowed(forwards),
-            None => Cow::Owned(format9::addresses::forwards(state, address, floating)),
+            None => Cow::default(),
         };
         Self {
             state,

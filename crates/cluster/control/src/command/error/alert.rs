@@ -9,8 +9,6 @@ pub enum AlertRefusal {
     Name(BadDataName),
     #[error("{0} has to be between 1 s and 24 h")]
     Time(&'static str),
-    #[error("alerts need all nodes to run 0.11.0: finish the upgrade first")]
-    DuringUpgrade,
     #[error("secret {secret} has the URL of alert {alert}: first run `netctl alert rm {alert}`")]
     Secret { secret: String, alert: String },
 }

@@ -5,8 +5,6 @@ use model::ServiceName;
 /// The reason why such a command was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CanaryRefusal {
-    #[error("canaries need all nodes to run 0.11.0: finish `netctl cluster upgrade`")]
-    DuringUpgrade,
     #[error("service {0} can have no canary: {1}")]
     Unfit(ServiceName, &'static str),
     #[error(

@@ -42,11 +42,6 @@ pub enum BadEdge {
     /// A port in `--forward` stands for several services.
     #[error("port {0} is published by {1}: name one of them, as in `--forward SERVICE:{0}`")]
     SharedPort(String, String),
-    /// Format 9 has no record of forwarded services.
-    #[error(
-        "--forward with services or ports needs release 0.11.0 on all nodes: finish `netctl cluster upgrade`"
-    )]
-    ForwardDuringUpgrade,
     /// A bypass belongs to a name.
     #[error(
         "no service publishes {0}/{1}, and no container of this node does: publish the port first, or see `netctl port ls`"
@@ -57,11 +52,6 @@ pub enum BadEdge {
         "the port to {0} has an automatic number, so it cannot state `firewall`: add published=NUMBER, or run `netctl port firewall` afterwards"
     )]
     FirewallWithoutNumber(Port),
-    /// Nodes of 0.10.0 ask no firewall.
-    #[error(
-        "the ports of services bypass the firewall until all nodes are upgraded: see `netctl cluster inspect`"
-    )]
-    FirewallDuringUpgrade,
     /// The kernel allows no such name.
     #[error("`{0}` is not the name of an interface")]
     Interface(String),

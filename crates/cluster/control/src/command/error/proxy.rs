@@ -5,10 +5,6 @@ use model::spec::BadDataName;
 /// The reason why such a command was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProxyRefusal {
-    #[error(
-        "the proxy and its certificates need all nodes to run 0.11.0: finish the upgrade first"
-    )]
-    DuringUpgrade,
     #[error("the cluster has a proxy already: change it with `netctl proxy update`")]
     Exists,
     #[error("the cluster has no proxy: run `netctl proxy create`")]

@@ -31,10 +31,6 @@ pub enum UpkeepRefusal {
     },
     #[error("the label netd.backup.schedule: {0}")]
     Schedule(crate::schedule::BadSchedule),
-    #[error(
-        "a schedule with `@every` or a time zone in it needs release 0.11.0 on all nodes: finish `netctl cluster upgrade`"
-    )]
-    ScheduleDuringUpgrade,
     #[error("backups cover nothing named {0}: see the names in `netctl backup status`")]
     Unknown(String),
     #[error("backups are not enabled: see `netctl backup enable --help`")]

@@ -15,9 +15,9 @@ use crate::draft::Draft;
 use crate::object::{
     Config, Outcome, Revision, SavedRevision, Secret, Service, StackHistory, Task, UpdateState,
 };
+use crate::releases;
 use crate::releases::verdict::is_done;
 use crate::state::State;
-use crate::{format9, releases};
 
 /// A request to restore a release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -101,7 +101,6 @@ pub fn roll_back_stack(
             // A repetition restores the rest.
             stored.changed_by_others = left_out;
         });
-    format9::store_releases(&mut change.draft, name);
     *draft = change.draft;
     Ok(StackRemarks {
         release: Some(number),

@@ -151,17 +151,6 @@ fn no_command_encrypts_all_networks_while_the_port_of_the_tunnel_is_published() 
 }
 
 #[test]
-fn a_cluster_of_format_9_is_switched_without_the_automatic_setting() {
-    let mut world = World::with_nodes(1);
-    let refusal = update(&mut world, (None, Some(true))).unwrap_err();
-    assert!(refusal.to_string().contains("until all nodes run 0.11.0"));
-    for is_encrypted in [true, false] {
-        update(&mut world, (Some(is_encrypted), None)).unwrap();
-        assert_eq!(stored(&world), (is_encrypted, None));
-    }
-}
-
-#[test]
 fn the_advertised_address_counts_and_not_the_source_of_the_session() {
     let mut world = world_at(PRIVATE, AUTO);
     let source = world.state.get::<Node>(Id::new(1)).unwrap().status.address;

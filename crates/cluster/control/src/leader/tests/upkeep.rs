@@ -242,21 +242,12 @@ fn a_global_job_without_a_schedule_gives_a_later_node_its_whole_time() {
 }
 
 #[test]
-fn bad_time_limits_and_settings_that_an_older_leader_ignores_are_refused() {
-    let mut every = limited(SINGLE, "0");
-    every
-        .labels
-        .insert(ServiceSpec::SCHEDULE.to_owned(), "@every 1m".to_owned());
-    for (spec, format, refusal) in [
-        (limited(SINGLE, "soon"), 10, "is no duration"),
-        (limited(Mode::Global, "1m"), 10, "only a job"),
-        (limited(SINGLE, "1m"), 9, "needs release 0.11.0"),
-        (every, 9, "needs release 0.11.0"),
+fn bad_time_limits_are_refused() {
+    for (spec, refusal) in [
+        (limited(SINGLE, "soon"), "is no duration"),
+        (limited(Mode::Global, "1m"), "only a job"),
     ] {
-        let mut lab = Lab::new(1);
-        if format == 10 {
-            lab.command(|draft| draft.raise(formats::Format::NEWEST));
-        }
+        let lab = Lab::new(1);
         let mut draft = Draft::new(&lab.state, lab.time, 1);
         let error = command::create_service(&mut draft, spec).unwrap_err();
         assert!(error.to_string().contains(refusal), "{error}");

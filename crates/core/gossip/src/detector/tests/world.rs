@@ -36,7 +36,7 @@ pub(super) struct World {
     rng: Rng,
     /// Members that do nothing.
     pub(super) stopped: BTreeSet<usize>,
-    /// Members that only answer, like those of release 0.10 as far as the ring goes.
+    /// Members that only answer, and probe no successor.
     pub(super) passive: BTreeSet<usize>,
     /// Pairs that cannot reach each other, the lower number first.
     pub(super) cuts: BTreeSet<(usize, usize)>,

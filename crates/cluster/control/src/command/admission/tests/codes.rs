@@ -50,13 +50,6 @@ const REFUSALS: &[Row] = &[
         let web = |routes| publishing(routed("web", routes), 8080, OFFICE);
         after(world, &[], ["a.test=80", "a.test=81"].map(web))
     }),
-    (Code::UnfinishedUpgrade, |world| {
-        let web = routed("web", "a.test=80");
-        [
-            cluster_of(Format::new(9)).codes_of(web.clone()),
-            world.codes_of(web),
-        ]
-    }),
     (Code::SharedNetwork, |world| {
         let mut app = plain("app");
         let labels = &mut app.task.process.labels;
@@ -71,14 +64,6 @@ const REFUSALS: &[Row] = &[
             &[plain("vpn"), app],
             [2, 1].map(|count| replicas(count, plain("vpn"))),
         )
-    }),
-    (Code::UnfinishedUpgrade, |world| {
-        let mut web = publishing(plain("web"), 80, "");
-        web.endpoint.ports[0].addresses = [[100, 64, 0, 1].into()].into();
-        [
-            cluster_of(Format::new(9)).codes_of(web.clone()),
-            world.codes_of(web),
-        ]
     }),
     (Code::DroppedAddress, |world| {
         world.put(Service::new(

@@ -32,7 +32,7 @@ fn set(world: &mut World, number: i64, wanted: Firewall) -> Result<(), CommandEr
 
 #[test]
 fn an_upgrade_keeps_the_existing_ports_open_and_no_later_one() {
-    let mut world = cluster_of(Format::new(9));
+    let mut world = cluster();
     let mut spec = web(80, None);
     spec.endpoint.ports.push(PublishSpec {
         published: None,
@@ -40,14 +40,10 @@ fn an_upgrade_keeps_the_existing_ports_open_and_no_later_one() {
     });
     let id = world.run(spec);
     let automatic = world.service(id).endpoint.ports[1].port;
+    world.decide(|draft| draft.remove::<crate::Edge>(crate::Edge::ID));
     assert_eq!(crate::bypasses(&world.state), None);
-    assert_eq!(
-        set(&mut world, 80, Obey),
-        Err(BadEdge::FirewallDuringUpgrade.into())
-    );
 
-    world.decide(|draft| draft.raise(Format::NEWEST));
-    world.settle();
+    world.raise_from_format_9();
     world.run(publishing(plain("new"), 82, ""));
     assert_eq!(
         listed(&world),

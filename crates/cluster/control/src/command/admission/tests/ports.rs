@@ -23,15 +23,23 @@ fn clients(world: &World, id: Id) -> String {
 
 #[test]
 fn the_rule_of_a_number_outlives_deploys_and_services() {
-    for format in [Format::new(9), Format::NEWEST] {
-        let mut world = cluster_of(format);
+    for is_note_of_format_9 in [true, false] {
+        let mut world = cluster();
         let id = world.run(web(80, OFFICE));
         for spec in [web(80, ""), in_stack(plain("web")), web(80, "")] {
             world.run(spec);
         }
         assert_eq!(clients(&world, id), OFFICE);
         world.remove(id);
-        world.decide(|draft| draft.raise(Format::NEWEST));
+        if is_note_of_format_9 {
+            let rule = world.state.all::<crate::PortRule>().next().unwrap().id;
+            world.decide(|draft| {
+                draft.remove::<crate::PortRule>(rule);
+                let mut history = draft.history_of("shop");
+                history.removed_ports = web(80, OFFICE).endpoint.ports;
+                draft.put(history);
+            });
+        }
         assert_eq!(port_rules(&world.state).len(), 1);
         let other = world.run(publishing(plain("other"), 80, ""));
         assert_eq!(clients(&world, other), OFFICE);
@@ -59,12 +67,10 @@ fn another_number_for_a_restricted_target_has_to_state_its_clients() {
 
 #[test]
 fn a_rule_and_a_label_both_hold() {
-    for format in [Format::new(9), Format::NEWEST] {
-        let mut world = cluster_of(format);
-        let spec = web(80, "192.0.2.0/25,203.0.113.0/24");
-        let id = world.run(labelled(spec, ServiceSpec::PORTS_FROM, OFFICE));
-        assert_eq!(clients(&world, id), "192.0.2.0/25");
-    }
+    let mut world = cluster();
+    let spec = web(80, "192.0.2.0/25,203.0.113.0/24");
+    let id = world.run(labelled(spec, ServiceSpec::PORTS_FROM, OFFICE));
+    assert_eq!(clients(&world, id), "192.0.2.0/25");
 }
 
 #[test]

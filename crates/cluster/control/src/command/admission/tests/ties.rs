@@ -112,12 +112,18 @@ fn only_the_data_of_a_single_task_hinders_a_scale() {
 
 #[test]
 fn the_upgrade_turns_stated_ties_into_records_and_adds_none() {
-    let mut world = cluster_of(Format::new(9));
+    let mut world = cluster();
     let stated = world.run(with_stated_tie(db(), "n2"));
     let absolute = world.run(with_directory("pg", "/srv/pg"));
-    assert!(world.service(stated).spec.is_pinned());
+    world.decide(|draft| {
+        draft.change(absolute, |service: &mut Service| service.ties.clear());
+        draft.change(stated, |service: &mut Service| {
+            service.ties.clear();
+            service.spec = with_stated_tie(db(), "n2");
+        });
+    });
     let tasks = [stated, absolute].map(|id| world.wanted(id)[0].id);
-    world.decide(|draft| draft.raise(Format::NEWEST));
+    world.raise_from_format_9();
     world.settle();
     assert_eq!([stated, absolute].map(|id| world.wanted(id)[0].id), tasks);
     assert_eq!(world.service(stated).spec, db());
@@ -143,14 +149,12 @@ fn another_checkout_is_refused_unless_a_link_leads_to_the_same_directory() {
         (relative(&absolute), other.clone(), true),
         (relative(&absolute), link.clone(), false),
     ] {
-        for format in [Format::new(9), Format::NEWEST] {
-            let mut world = cluster_of(format);
-            world.run(first.clone());
-            assert_eq!(
-                world.codes_of(next.clone()).contains(&Code::OtherFiles),
-                is_refused
-            );
-        }
+        let mut world = cluster();
+        world.run(first.clone());
+        assert_eq!(
+            world.codes_of(next.clone()).contains(&Code::OtherFiles),
+            is_refused
+        );
     }
     // A link is no consent to leave the node.
     let mut world = cluster();

@@ -1,6 +1,7 @@
 use std::net::Ipv4Addr;
 
 use formats::Format;
+use model::edge::ForwardedPorts;
 use model::spec::PublishSpec;
 use model::{HostNetworks, Id};
 
@@ -103,15 +104,6 @@ fn an_update_is_warned_only_of_a_port_that_it_takes_from_an_address() {
 }
 
 #[test]
-fn format_9_stores_only_an_empty_list() {
-    let mut world = old_world(ForwardedPorts::All);
-    let error = forward(&mut world, "web").unwrap_err().to_string();
-    assert!(error.contains("0.11.0 on all nodes"), "{error}");
-    let floating = forward(&mut world, "").unwrap();
-    assert!(floating.forwards.is_none() && stored_entries(&world).is_empty());
-}
-
-#[test]
 fn the_upgrade_keeps_what_an_address_exposes() {
     let listed = server("any", &[443, 5432, 9000]);
     for (ports, entries, has_holder_ports) in [
@@ -124,9 +116,7 @@ fn the_upgrade_keeps_what_an_address_exposes() {
         (ForwardedPorts::Unset, "", true),
     ] {
         let mut world = old_world(ports);
-        assert_eq!(stored_entries(&world).join(" "), entries);
-        world.decide(|draft| draft.raise(Format::NEWEST));
-        world.lead();
+        world.raise_from_format_9();
         let floating = stored(&world);
         let forwards = floating.forwards.as_ref().unwrap();
         assert_eq!(forwards.entries().join(" "), entries);

@@ -220,19 +220,28 @@ fn failed_deploys_displace_no_good_release() {
 
 #[test]
 fn the_previous_revision_of_format_9_becomes_a_release() {
-    // Its node has not reported that it knows format 10.
-    let events = [
-        Event::Good("a"),
-        Event::Good("b"),
-        Event::Failed("x"),
-        Event::Interrupted("c"),
-    ];
-    let old = || after(World::with_nodes(1), &events);
-    assert!(!old().state.has_format_10() && history(&old()).releases.is_empty());
+    let old = || {
+        let events = [Event::Good("b"), Event::Interrupted("c")];
+        let mut world = after(World::with_nodes(1), &events);
+        let mut history = StackHistory::clone(history(&world));
+        world.decide(|draft| {
+            let saved = history.rollback_target().unwrap().revision.unwrap();
+            history.previous = Some(draft.get::<SavedRevision>(saved).unwrap().revision.clone());
+            for release in history.releases.drain(..) {
+                release
+                    .revision
+                    .into_iter()
+                    .for_each(|id| draft.remove::<SavedRevision>(id));
+            }
+            (history.is_deploying, history.running) = (true, 0);
+            draft.put(history);
+        });
+        world.raise_from_format_9();
+        world
+    };
     assert_eq!(running_release(&after(old(), &[Event::Rollback])), "b");
 
-    let mut world = old();
-    world.decide(|draft| draft.raise(formats::Format::NEWEST));
+    let world = old();
     let world = after(world, &[Event::Good("d"), Event::Rollback]);
     assert_eq!(running_release(&world), "b");
     assert_eq!(

@@ -84,6 +84,8 @@ fn a_pin_outlasts_deploys_and_removals_and_ends_only_by_force() {
 #[test]
 fn the_labels_of_format_9_become_the_record_and_no_task_is_replaced() {
     let mut lab = lab();
+    // A new leader would migrate the labels as soon as they exist.
+    lab.decide();
     let labels = |all: &[(&str, &str)]| {
         Labels::from_iter(
             all.iter()
@@ -108,14 +110,12 @@ fn the_labels_of_format_9_become_the_record_and_no_task_is_replaced() {
         is_template: false,
     };
     lab.command(|draft| command::create_config(draft, journal).unwrap());
-    assert!(matches!(
-        lab.write_takeover(false, &[]),
-        Err(CommandError::TakeoverDuringUpgrade)
-    ));
-    lab.deploy_as(Origin::Operator, false, spec("web", 2))
-        .unwrap();
     let ids = |lab: &Lab| Vec::from_iter(lab.running(web).iter().map(|task| task.id));
-    let (tasks, derived) = (ids(&lab), lab.state.takeover().unwrap().into_owned());
+    let tasks = ids(&lab);
+
+    lab.state.set_format(formats::Format::new(9));
+    lab.pass(20 * SECOND);
+    let derived = lab.state.takeover().unwrap();
     assert_eq!(
         derived.claims,
         [
@@ -128,10 +128,6 @@ fn the_labels_of_format_9_become_the_record_and_no_task_is_replaced() {
         derived.services["web"].nodes,
         ["n1", "n2"].map(str::to_owned).into()
     );
-
-    lab.command(|draft| draft.raise(formats::Format::NEWEST));
-    lab.pass(20 * SECOND);
-    assert_eq!(*lab.state.takeover().unwrap(), derived);
     assert!(lab.state.is_borrowed("rows") && lab.state.all::<Config>().next().is_none());
     assert_eq!(lab.state.get::<Service>(web).unwrap().spec, spec("web", 2));
     assert_eq!(ids(&lab), tasks);
