@@ -131,7 +131,11 @@ fn host_problems_are_detected() -> Result<()> {
     ensure!(found["About"] == "inet foreign fw", "{found}");
     run_inside(&lab, "n1", "nft", &["delete table inet foreign"])?;
 
-    // A smaller MTU on the path than at both ends, invisible in addresses and routes.
+    // A smaller MTU on the path than at both ends, invisible in addresses and routes. netd's own probes would find that
+    // size, and doctor would rightly find the path sound then, so the wire drops them first.
+    let probes = "table bridge cloud { chain fw { type filter hook forward priority 0; \
+                  udp dport 4789 drop; }; }";
+    run_inside(&lab, "wire", "nft", &[probes])?;
     let wire = lab.namespace("wire");
     command::ip_batch(Some(&wire), "link set n2 mtu 1400\n")?;
     let found = bad(&lab, "n1", "underlay")?;

@@ -22,18 +22,23 @@ impl Transport for Alone {
 }
 
 pub(crate) async fn manager(directory: &Path) -> Manager {
+    Manager::start(log(directory, Arc::new(Machine)).await)
+}
+
+/// A log whose only member leads.
+pub(crate) async fn log(directory: &Path, host: Arc<dyn raft::Host>) -> Log {
     let settings = raft::Settings {
         disk: Arc::new(Directory::new(directory)),
         key: Key::new(&[7; Key::LENGTH]),
         id: 1,
-        host: Arc::new(Machine),
+        host,
     };
     let log = Log::open(settings, Arc::new(Alone)).await.unwrap();
     let address = String::new();
     log.init(Member { id: 1, address }).await.unwrap();
     let mut leadership = log.leadership();
     leadership.wait_for(Leadership::is_leader).await.unwrap();
-    Manager::start(log)
+    log
 }
 
 /// One whose nodes have no certificates.

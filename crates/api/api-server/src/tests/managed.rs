@@ -4,6 +4,7 @@ mod action;
 mod growth;
 mod lists;
 mod stack;
+mod stepped;
 
 use api::DataKind::{Config, Secret};
 use api::cluster::{
@@ -31,18 +32,27 @@ impl Cluster {
     async fn start() -> Self {
         let state = TempDir::new().unwrap();
         let manager = testing::manager(state.path()).await;
-        let founding = manager.command(|draft| {
-            control::command::create_cluster(draft, testing::cluster(), machine())
-        });
-        founding.await.unwrap();
+        let cluster = Self::of(manager, state);
+        cluster.found().await;
         let here = NodeReport::Description(Id::new(7), machine().description, testing::origin());
-        manager.report(here).await;
+        cluster.manager.report(here).await;
+        cluster
+    }
+
+    fn of(manager: Manager, state: TempDir) -> Self {
         let (_, current) = watch::channel(Some(manager.clone()));
         Self {
             node: Node::with_manager(Kernel::Answers, current),
             manager,
             _state: state,
         }
+    }
+
+    async fn found(&self) {
+        let founding = self.manager.command(|draft| {
+            control::command::create_cluster(draft, testing::cluster(), machine())
+        });
+        founding.await.unwrap();
     }
 
     /// Waits until managers have decided so.

@@ -1,6 +1,7 @@
 //! The allocations and the answered bytes of requests beside N and 4N stacks. Unlike times, they are the same on every machine.
 //!
 //! Only the request's own future counts. The decisions of the leader that follow are counted by a test of `control`.
+//! The leader stands still during each request, so no command is drafted twice and no node goes down.
 
 use std::fmt::Write as _;
 use std::future::poll_fn;
@@ -15,11 +16,10 @@ use http_body_util::BodyExt as _;
 use serde_json::json;
 use tower::ServiceExt as _;
 
+use super::stepped::SteppedCluster;
 use super::*;
 
 const FEW: u16 = 6;
-/// The lowest count of so many rounds is taken: a command is drafted again if it meets a decision of the leader.
-const ROUNDS: usize = 3;
 /// The requests, in an order that can be repeated: `one` or `list`, the allocations and bytes beside [`FEW`] stacks at the last
 /// release, the method, the path, and perhaps the name of a body. `one` is about one service, stack or node.
 const RECORD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/managed/growth.txt");
@@ -38,9 +38,11 @@ struct Request<'a> {
 async fn a_request_costs_what_it_touches_and_no_more_than_in_the_last_release() {
     let text = std::fs::read_to_string(RECORD).unwrap();
     let requests = Vec::from_iter(text.lines().map(request));
-    let cluster = stack::start().await;
-    let small = count(&cluster, 0..FEW, &requests).await;
-    let large = count(&cluster, FEW..4 * FEW, &requests).await;
+    let mut cluster = SteppedCluster::start().await;
+    // The first request of a kind also fills static tables.
+    count(&mut cluster, 0..1, &requests).await;
+    let small = count(&mut cluster, 1..FEW, &requests).await;
+    let large = count(&mut cluster, FEW..4 * FEW, &requests).await;
     let is_renewed = std::env::var_os(REWRITE).is_some();
     let (mut faults, mut renewed) = (Vec::new(), String::new());
     for (request, (small, large)) in requests.iter().zip(small.into_iter().zip(large)) {
@@ -49,7 +51,7 @@ async fn a_request_costs_what_it_touches_and_no_more_than_in_the_last_release() 
             recorded,
             line,
         } = *request;
-        // Deeper trees, longer numbers and another status of a node add a little.
+        // Deeper trees and longer numbers add a little.
         let exceeds = |counts: Counts, base: Counts, percent: u64| {
             (0..2).any(|index| counts[index] > base[index] * percent / 100 + 40)
         };
@@ -79,11 +81,11 @@ fn request(line: &str) -> Request<'_> {
 
 /// Adds stacks, and counts all requests.
 async fn count(
-    cluster: &Cluster,
+    stepped: &mut SteppedCluster,
     stacks: std::ops::Range<u16>,
     requests: &[Request<'_>],
 ) -> Vec<Counts> {
-    let client = &cluster.node.client;
+    let client = &stepped.cluster.node.client;
     for number in stacks {
         let name = format!("s{number}");
         client
@@ -91,33 +93,23 @@ async fn count(
             .await
             .unwrap();
     }
-    let api: api::SharedApi = Arc::new(cluster.node.this.clone());
+    let api: api::SharedApi = Arc::new(stepped.cluster.node.this.clone());
     let router =
         crate::routes::router(api.clone(), api.clone()).fallback_service(docker::Routes::new(api));
     let router: Router = router.with_state(());
-    let is_decided = async || {
-        let state = cluster.manager.state();
-        let has_service =
-            |task: &Arc<control::Task>| state.get::<control::Service>(task.service).is_some();
-        let is_settled = |service: &Arc<control::Service>| control::is_settled(&state, service);
-        state.all().all(is_settled) && state.all().all(has_service)
-    };
-    let mut counts = vec![[u64::MAX; 2]; requests.len()];
-    for _ in 0..ROUNDS {
-        for (request, least) in requests.iter().zip(&mut counts) {
-            let decided = tokio::time::timeout(
-                std::time::Duration::from_secs(30),
-                cluster.until(is_decided),
+    let mut counts = Vec::new();
+    stepped.step().await;
+    for request in requests {
+        counts.push(
+            send(
+                router.clone(),
+                &stepped.cluster.manager.state(),
+                request.line,
             )
-            .await;
-            assert!(
-                decided.is_ok(),
-                "the leader has not finished before {}",
-                request.line
-            );
-            *least = send(router.clone(), &cluster.manager.state(), request.line)
-                .await
-                .min(*least);
+            .await,
+        );
+        if !request.line.starts_with("GET") {
+            stepped.step().await;
         }
     }
     counts
