@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use integration::catalog::{Api, Connection, LISTEN, allow_many_files};
 use integration::lab::{Lab, Mode, Spec};
 use integration::process::Process;
-use integration::{api, conda};
+use integration::{api, clients};
 use serde_json::json;
 
 use super::containers::compared;
@@ -23,7 +23,8 @@ const WAITING: usize = 1000;
 const SETTLE: Duration = Duration::from_millis(100);
 
 pub(super) fn run(effort: &Effort) -> Result<Vec<Row>> {
-    let program = conda::consul()?.context("neither Consul nor micromamba is there")?;
+    let program = clients::from_conda("consul")
+        .context("needs Consul, which setup takes from conda-forge by micromamba")?;
     allow_many_files()?;
     let mut spec = Spec {
         mode: Mode::Cluster { managers: 1 },

@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::lab::Lab;
-use crate::{binaries, command};
+use crate::{binaries, clients, command};
 
 /// Runs a script of `tests/clients` in the directory of a lab, and returns its output.
 ///
@@ -19,11 +19,9 @@ pub fn run(lab: &Lab, name: &str) -> Result<String> {
 /// When it fails.
 pub fn run_from(lab: &Lab, directory: &str, name: &str) -> Result<String> {
     let programs = binaries::find("netd")?.with_file_name("");
-    let tools = programs.join(directory).join(name);
-    std::fs::create_dir_all(&tools)?;
     let words = [
         format!("--chdir={}", lab.file("").display()),
-        format!("TOOLS={}", tools.display()),
+        format!("CLIENTS={}", clients::directory().display()),
         format!("PROGRAMS={}", programs.display()),
         format!("LAB={}", lab.name()),
         format!("NODE={}", lab.underlay().node(0)[0]),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::lab::{Lab, Mode, Spec};
-use integration::{can_make_labs, command, conda, image, wait};
+use integration::{can_make_labs, clients, command, image, wait};
 
 /// Socket of the first node for the whole cluster.
 const CLUSTER: &str = "cluster.sock";
@@ -132,8 +132,10 @@ fn a_project_works_as_with_compose() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let Some(compose) = conda::compose()? else {
-        integration::report_skip("neither Docker Compose nor micromamba is there");
+    let Some(compose) = clients::from_conda("docker-compose") else {
+        integration::report_skip(
+            "needs Docker Compose, which setup takes from conda-forge by micromamba",
+        );
         return Ok(());
     };
     let lab = nodes("compose", 1)?;

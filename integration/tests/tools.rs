@@ -1,7 +1,7 @@
 //! Tools for Docker Swarm with netd.
 
 use anyhow::{Context as _, Result, ensure};
-use integration::{can_make_labs, conda, image};
+use integration::{can_make_labs, clients, image};
 use serde_json::Value;
 
 use super::docker::{nodes, run};
@@ -133,8 +133,8 @@ fn traefik_follows_services_through_a_restart_of_netd() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let Some(traefik) = conda::traefik()? else {
-        integration::report_skip("neither Traefik nor micromamba is there");
+    let Some(traefik) = clients::from_conda("traefik") else {
+        integration::report_skip("needs Traefik, which setup takes from conda-forge by micromamba");
         return Ok(());
     };
     let mut lab = nodes("traefik", 2)?;
@@ -188,8 +188,8 @@ fn buildx_builds_an_image_with_its_container_driver() -> Result<()> {
         integration::report_skip("needs buildkitd, buildctl and runc");
         return Ok(());
     };
-    let Some(buildx) = conda::buildx()? else {
-        integration::report_skip("neither buildx nor micromamba is there");
+    let Some(buildx) = clients::from_conda("docker-buildx") else {
+        integration::report_skip("needs buildx, which setup takes from conda-forge by micromamba");
         return Ok(());
     };
     let lab = nodes("buildx", 1)?;

@@ -1,6 +1,6 @@
 //! Worlds of gossiping nodes.
 //!
-//! `NETD_TEST_LONG` has 5,000 small worlds instead of 200, `NETD_TEST_SEED` only the one of that seed.
+//! `NETD_TEST_LONG` has 5,000 small worlds instead of 200, and the default run has 6. With `NETD_TEST_SEED` there is only the one of that seed.
 
 use std::env;
 use std::thread;
@@ -19,7 +19,7 @@ fn whatever_happens_all_know_the_same_in_the_end() {
     let seeds = match env::var("NETD_TEST_SEED") {
         Ok(seed) => vec![seed.parse().unwrap()],
         Err(_) if env::var_os("NETD_TEST_LONG").is_some() => (0..5_000).collect(),
-        Err(_) => (0..200).collect::<Vec<u64>>(),
+        Err(_) => (0..tier::quick_or_full(6, 200)).collect::<Vec<u64>>(),
     };
     let threads = thread::available_parallelism().unwrap().get();
     thread::scope(|scope| {
@@ -31,7 +31,7 @@ fn whatever_happens_all_know_the_same_in_the_end() {
 
 #[test]
 fn a_seed_gives_the_same_world_again() {
-    for seed in 0..5 {
+    for seed in 0..tier::quick_or_full(1, 5) {
         assert_eq!(live(seed), live(seed));
     }
 }

@@ -21,6 +21,7 @@ use clap::{Args, Parser, Subcommand};
 
 use binaries::Profile;
 use process::say;
+use testing::Tier;
 use workspace::Workspace;
 
 /// Builds, checks, tests, measures and demonstrates netd.
@@ -55,13 +56,22 @@ enum Task {
     /// Sets up, builds and runs the tests (as root); the last line is `N passed, M failed`, with
     /// `, K skipped` if tests could not run.
     ///
+    /// The default run has all unit tests, short simulations, the tests of the eBPF programs, and the labs in
+    /// .config/default-labs.toml. A filter searches all tests, and runs them with all their cases.
+    ///
     /// With CI=true, a skip that is not in .config/skips.txt fails. The filter `upgrade` also builds
-    /// the earlier releases and upgrades clusters from them.
+    /// the last release and upgrades a cluster from it.
     Test {
         /// A package (`netd-abi`), a test program, or a part of test names; with --mutants, a
         /// part of the faults' names.
         filter: Option<String>,
-        /// Include the soak tests, a thousand cycles and a million packets: takes hours.
+        /// Only the unit tests of crates/core and the tests of the eBPF programs, without compiling the control plane.
+        #[arg(long, conflicts_with_all = ["mutants", "vm"])]
+        core: bool,
+        /// All labs, all cases of the property tests, optimised simulations, and the check of netctl for macOS.
+        #[arg(long, conflicts_with_all = ["mutants", "vm"])]
+        all: bool,
+        /// As --all, with the soak tests, a thousand cycles and a million packets: takes hours.
         #[arg(long, conflicts_with = "mutants")]
         long: bool,
         /// Run the seeded faults of integration/mutants instead of the tests: each must fail a
@@ -129,6 +139,7 @@ fn execute(task: Task) -> Result<ExitCode> {
     match task {
         Task::Setup => {
             setup::tests(&workspace)?;
+            setup::all_labs(&workspace, false)?;
             setup::nextest()?;
         }
         Task::Build { release } => {
@@ -151,8 +162,25 @@ fn execute(task: Task) -> Result<ExitCode> {
         Task::Test {
             filter, vm: true, ..
         } => return vm::execute(&workspace, filter.as_deref()),
-        Task::Test { filter, long, .. } => {
-            return testing::execute(&workspace, &testing::Request { filter, long });
+        Task::Test {
+            filter,
+            core,
+            all,
+            long,
+            ..
+        } => {
+            let tier = if long {
+                Tier::Long
+            } else if all || filter.is_some() {
+                Tier::All
+            } else {
+                Tier::Default
+            };
+            let core = core
+                .then(|| verify::core_packages(&workspace))
+                .transpose()?;
+            let request = testing::Request { filter, tier, core };
+            return testing::execute(&workspace, &request);
         }
         Task::Figures => figures::execute(&workspace)?,
         Task::Verify => return verify::execute(&workspace),

@@ -50,6 +50,11 @@ impl Workspace {
         self.target().join("tools")
     }
 
+    /// Programs that `integration/clients.sh` has unpacked for tests and benchmarks.
+    pub(crate) fn clients(&self) -> PathBuf {
+        self.target().join("clients")
+    }
+
     /// The separate workspace of the eBPF programs.
     pub(crate) fn ebpf(&self) -> PathBuf {
         self.root.join("ebpf")

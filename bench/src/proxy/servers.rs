@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::{binaries, conda, wait};
+use integration::{binaries, clients, wait};
 use model::route::{Route, Routes};
 use proxy::{Answer, Backend, Certificate, Request, Service, Settings, Update};
 use rustls::pki_types::CertificateDer;
@@ -67,8 +67,8 @@ impl Kind {
     pub(super) fn peers() -> Result<Vec<Self>> {
         let mut all = vec![Self::Nginx, Self::Haproxy];
         for (name, found) in [
-            ("Traefik", conda::traefik()?.map(Self::Traefik)),
-            ("Caddy", conda::caddy()?.map(Self::Caddy)),
+            ("Traefik", clients::from_conda("traefik").map(Self::Traefik)),
+            ("Caddy", clients::from_conda("caddy").map(Self::Caddy)),
         ] {
             if found.is_none() {
                 progress(&format!(

@@ -84,7 +84,7 @@ const MAX_DRIFT: Duration = Duration::from_millis(450);
 
 impl Node {
     pub(crate) fn new() -> Result<Self> {
-        let mut kernel = Kernel::load()?;
+        let mut kernel = Kernel::load_small()?;
         let oracle = Oracle::new(contents());
         kernel.tables.fill(&oracle.contents)?;
         let counted = runner::counts(&kernel)?;

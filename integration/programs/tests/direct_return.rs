@@ -66,7 +66,7 @@ fn direct_return_test_is_answered_from_the_askers_address() -> Result<()> {
         return Ok(());
     }
     Namespace::new("straight")?.inside(|| {
-        let mut kernel = Kernel::load()?;
+        let mut kernel = Kernel::load_small()?;
         let mut contents = contents();
         let nodes = pair(NODES, 11);
         contents.vtep_ids.extend(nodes.map(|node| (node, 1)));

@@ -89,7 +89,7 @@ impl Node {
             contents.backends.insert(id(index), backend);
             contents.loads.insert(id(index), Load::default());
         }
-        let mut kernel = Kernel::load()?;
+        let mut kernel = Kernel::load_small()?;
         kernel.tables.fill(&contents)?;
         Ok(Self(kernel))
     }

@@ -16,6 +16,8 @@ use crate::rng::Rng;
 use crate::traffic::{self, EntryPoint};
 
 const PACKETS: usize = 100_000;
+/// Their number in the default run, which is too small to demand every result.
+const QUICK_PACKETS: usize = 5_000;
 const PACKETS_PER_STATE: usize = 400;
 pub(crate) const TABLES: [FlowTable; 2] = [FlowTable::Established, FlowTable::HalfOpen];
 
@@ -75,7 +77,11 @@ pub(crate) fn extent() -> Result<(u64, usize)> {
     let wanted = number("NETD_TEST_PACKETS")
         .map(usize::try_from)
         .transpose()?;
-    let wanted = wanted.unwrap_or(if is_long { 10 * PACKETS } else { PACKETS });
+    let wanted = wanted.unwrap_or(if is_long {
+        10 * PACKETS
+    } else {
+        tier::quick_or_full(QUICK_PACKETS, PACKETS)
+    });
     Ok((first, wanted))
 }
 

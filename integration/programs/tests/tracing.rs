@@ -40,7 +40,7 @@ fn traced_packet_is_recorded_on_entry_and_exit() -> Result<()> {
         return Ok(());
     }
     Namespace::new("watched")?.inside(|| {
-        let mut kernel = Kernel::load()?;
+        let mut kernel = Kernel::load_small()?;
         kernel.tables.fill(&connection::contents())?;
         for family in [0, 1] {
             kernel.tables.set_probe(&probe(family))?;
@@ -101,7 +101,7 @@ fn other_packets_and_expired_filters_are_not_traced() -> Result<()> {
         return Ok(());
     }
     Namespace::new("unwatched")?.inside(|| {
-        let mut kernel = Kernel::load()?;
+        let mut kernel = Kernel::load_small()?;
         kernel.tables.fill(&connection::contents())?;
         let (own, unused) = (connection::client(0), pair(77, 7)[0]);
         let watched = packet(&PacketBuilder::udp((own, PORT), (unused, 99)));

@@ -1,9 +1,9 @@
 //! Removes a lab, in whatever state it is, from its record.
 
-use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::thread;
+use std::{env, fs};
 
 use anyhow::{Context, Result, anyhow, bail};
 
@@ -11,6 +11,9 @@ use super::Lab;
 use super::node::GRACE;
 use super::record::directory;
 use crate::{binaries, command, netns, wait};
+
+/// Names the directory for the logs of all labs of a test run.
+const LOGS: &str = "NETD_TEST_LOGS";
 
 /// Stops the daemons, runs `netd cleanup`, deletes the namespaces with everything in them, and
 /// deletes the record. Continues after errors.
@@ -36,10 +39,38 @@ pub fn down(name: &str) -> Result<()> {
     problems.note(each(&lab.record.namespaces, netns::delete));
     problems.note(each(&lab.record.namespaces, remove_files));
     problems.note(each(&started, |node| remove_pins(&lab.namespace(node))));
+    problems.note([keep_logs(name).context("keep the logs")]);
     let path = directory(name);
     let removed = fs::remove_dir_all(&path);
     problems.note([removed.with_context(|| format!("remove {}", path.display()))]);
     problems.end()
+}
+
+/// Copies the logs of a test's lab. Only `cargo xtask test` knows whether the test has failed, and removes them otherwise.
+fn keep_logs(name: &str) -> Result<()> {
+    let (Some(logs), Some(test)) = (env::var_os(LOGS), env::var_os("NEXTEST_TEST_NAME")) else {
+        return Ok(());
+    };
+    let place = Path::new(&logs).join(test).join(name);
+    copy_logs(&directory(name), &place)?;
+    // The logs of dockerd.
+    let swarm = directory(name).join("swarm");
+    if swarm.is_dir() {
+        copy_logs(&swarm, &place.join("swarm"))?;
+    }
+    Ok(())
+}
+
+fn copy_logs(from: &Path, to: &Path) -> Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let is_log = entry.path().extension().is_some_and(|end| end == "log");
+        if is_log && entry.file_type()?.is_file() {
+            fs::copy(entry.path(), to.join(entry.file_name()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Runs `work` for each name in parallel.

@@ -1,6 +1,6 @@
 # Daily work with Debian's docker command line 20.10, which speaks version 1.41 of the API.
 source "$(dirname "$0")/prelude.sh"
-install_once from_debian 'docker.io=20.10.*' usr/bin/docker
+unpacked docker-20
 DOCKER=$TOOLS/usr/bin/docker
 exec >/dev/null
 

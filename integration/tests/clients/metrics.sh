@@ -1,7 +1,7 @@
 # Debian's Prometheus with the files in contrib/: it discovers and scrapes all nodes, and takes every rule and panel.
 source "$(dirname "$0")/prelude.sh"
 need docker python3
-install_once from_debian 'prometheus=2.*' usr/bin/prometheus usr/bin/promtool
+unpacked prometheus-debian
 CONTRIB=$HERE/../../../contrib
 exec >/dev/null
 

@@ -1,5 +1,5 @@
-//! Libraries and tools for Docker at their daily work, on a cluster of three nodes. Each has a script here, which installs it
-//! in `$TOOLS`, or prints `SKIPPED:` with the reason why it cannot.
+//! Libraries and tools for Docker at their daily work, on a cluster of three nodes. Each has a script here, which prints
+//! `SKIPPED:` if `integration/clients.sh` has not unpacked its program.
 
 mod guides;
 

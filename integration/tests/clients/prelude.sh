@@ -1,5 +1,5 @@
 # What the scripts here share. They run in the directory of a lab of three nodes, with LAB (its name), NODE (the address
-# of n1), PROGRAMS (the directory of netd) and TOOLS (one that is kept between runs) in the environment.
+# of n1), PROGRAMS (the directory of netd) and CLIENTS (that of clients.sh) in the environment.
 set -Eeuo pipefail
 trap 'echo "${BASH_SOURCE[0]##*/}:$LINENO: status $?: $BASH_COMMAND" >&2' ERR
 
@@ -29,25 +29,10 @@ need() {
     done
 }
 
-# install_once COMMAND...: fills an empty $TOOLS, unless the same command has done so before.
-install_once() {
-    [[ -f $TOOLS/installed && $(<"$TOOLS/installed") == "$*" ]] && return
-    # A download may fail once.
-    for _ in 1 2; do
-        rm -rf "${TOOLS:?}"
-        mkdir -p "$TOOLS"
-        (cd "$TOOLS" && "$@") >install.log 2>&1 && echo "$*" >"$TOOLS/installed" && return
-    done
-    skip "$* failed: $(tail -n 3 install.log | tr '\n' ' ')"
-}
-
-# from_debian PACKAGE=VERSION FILE... VERSION is a pattern, since Debian keeps only the latest revision.
-from_debian() {
-    apt-get download "$1" && dpkg-deb --fsys-tarfile ./*.deb | tar --extract $(printf './%s ' "${@:2}") && rm ./*.deb
-}
-
-from_pypi() {
-    python3 -m pip install --quiet --no-compile --target lib "$@"
+# unpacked NAME: sets TOOLS to the directory of a program of integration/clients.sh.
+unpacked() {
+    export TOOLS=$CLIENTS/$1
+    [[ -f $TOOLS/installed ]] || skip "needs $1, which setup has not unpacked"
 }
 
 # on NODE ARGUMENT...: the docker command line.

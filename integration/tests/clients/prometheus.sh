@@ -1,7 +1,7 @@
 # Debian's Prometheus finds nodes, services and tasks with dockerswarm_sd_configs, and scrapes them.
 source "$(dirname "$0")/prelude.sh"
 need docker python3
-install_once from_debian 'prometheus=2.*' usr/bin/prometheus
+unpacked prometheus-debian
 
 make_cluster
 docker network create --driver overlay back >/dev/null

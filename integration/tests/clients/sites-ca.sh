@@ -1,8 +1,7 @@
 # Starts Debian's pebble beside the client, for the sites of the examples. It has the directory $ACME, which `pebble-ca.pem` verifies,
 # and finds all names at n1. `curl` trusts its certificates, and dials the address $THROUGH, or else n1.
 need openssl
-TOOLS=$TOOLS/pebble
-install_once from_debian pebble usr/bin/pebble usr/bin/pebble-challtestsrv
+unpacked pebble
 
 ca=$(outside_address)
 ACME=https://$ca:14000/dir

@@ -1,13 +1,6 @@
 # Writes keys, and the script `server`, which runs Debian's sshd with its arguments in a mount namespace that the caller makes,
 # after the commands in SETUP.
-unpack() {
-    local package
-    apt-get download "$@" || return
-    for package in ./*.deb; do
-        dpkg-deb --extract "$package" . && rm "$package" || return
-    done
-}
-install_once unpack openssh-server libwrap0 sudo
+unpacked sshd
 
 # The server sees accounts of its own.
 ssh-keygen -q -t ed25519 -N '' -f host_key

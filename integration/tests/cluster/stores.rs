@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::lab::{Lab, Mode, Spec};
-use integration::{can_make_labs, command, conda, wait};
+use integration::{can_make_labs, clients, command, wait};
 
 use super::alone;
 use server::{Kind, Store};
@@ -20,9 +20,11 @@ fn three_nodes_form_a_cluster_through_each_store() -> Result<()> {
         return Ok(());
     }
     let mut kinds = vec![Kind::Etcd, Kind::ZooKeeper];
-    match conda::consul()? {
+    match clients::from_conda("consul") {
         Some(program) => kinds.push(Kind::Consul(program)),
-        None => integration::report_skip("neither Consul nor micromamba is there"),
+        None => integration::report_skip(
+            "needs Consul, which setup takes from conda-forge by micromamba",
+        ),
     }
     let _alone = alone();
     let lab = Lab::started(Spec {

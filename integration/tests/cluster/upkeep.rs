@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 
 use anyhow::Result;
 use integration::lab::{Lab, Spec};
-use integration::{can_make_labs, conda, image, report_skip};
+use integration::{can_make_labs, clients, image, report_skip};
 
 use crate::clients::run_in_lab;
 use crate::docker::nodes;
@@ -85,8 +85,8 @@ fn a_destroyed_cluster_returns_on_new_nodes_from_s3() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let Some(weed) = conda::seaweedfs()? else {
-        report_skip("neither SeaweedFS nor micromamba is there");
+    let Some(weed) = clients::from_conda("weed") else {
+        report_skip("needs SeaweedFS, which setup takes from conda-forge by micromamba");
         return Ok(());
     };
     let store = tempfile::tempdir()?;
@@ -104,8 +104,8 @@ fn the_tutorial_leads_from_empty_machines_to_https_and_backups() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let Some(weed) = conda::seaweedfs()? else {
-        report_skip("neither SeaweedFS nor micromamba is there");
+    let Some(weed) = clients::from_conda("weed") else {
+        report_skip("needs SeaweedFS, which setup takes from conda-forge by micromamba");
         return Ok(());
     };
     let lab = nodes("tutorial", 3)?;
@@ -114,15 +114,15 @@ fn the_tutorial_leads_from_empty_machines_to_https_and_backups() -> Result<()> {
 }
 
 mod long {
-    use super::{Result, can_make_labs, cluster, conda, image, report_skip, run_in_lab};
+    use super::{Result, can_make_labs, clients, cluster, image, report_skip, run_in_lab};
 
     #[test]
     fn the_example_with_traefik_keeps_its_certificates_through_a_drain() -> Result<()> {
         if !can_make_labs() {
             return Ok(());
         }
-        let Some(traefik) = conda::traefik()? else {
-            report_skip("neither Traefik nor micromamba is there");
+        let Some(traefik) = clients::from_conda("traefik") else {
+            report_skip("needs Traefik, which setup takes from conda-forge by micromamba");
             return Ok(());
         };
         let lab = cluster("ownproxy")?;

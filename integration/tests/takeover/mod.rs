@@ -9,7 +9,7 @@ use std::io::{self, Write as _};
 
 use anyhow::Result;
 use integration::lab::{Lab, Spec};
-use integration::{binaries, can_make_labs, command, image, script};
+use integration::{can_make_labs, clients, image, report_skip, script};
 
 /// Starts both clusters on a number of nodes.
 fn clusters(nodes: u8) -> Result<Lab> {
@@ -49,12 +49,10 @@ fn an_ordinary_swarm_of_dockerd_26_with_both_image_stores_moves_without_options(
     if !can_make_labs() {
         return Ok(());
     }
-    let root = binaries::find("netd")?.with_file_name("takeover/dockerd-26");
-    let fetch = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/tests/takeover/fetch-dockerd.sh"
-    );
-    command::run("bash", &[fetch, &root.to_string_lossy()])?;
+    let Some(root) = clients::unpacked("dockerd-26") else {
+        report_skip("needs Debian 13's dockerd, which setup has not unpacked");
+        return Ok(());
+    };
     let lab = Lab::with_swarm_of(Spec::new(&Spec::unique_name("takeover"), 2), Some(&root))?;
     image::write("web:1", &lab.file("web.tar"))?;
     io::stdout().write_all(script::run_from(&lab, "takeover", "ordinary")?.as_bytes())?;

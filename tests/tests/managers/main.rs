@@ -1,6 +1,6 @@
 //! Managers with the real log, agents, network, disks and clocks in one thread: whatever happens follows from a seed.
 //!
-//! `NETD_TEST_LONG` has 5,000 lives instead of 200. `NETD_TEST_SEED` has only the one of that seed, and tells its story.
+//! `NETD_TEST_LONG` has 5,000 lives instead of 200, and the default run has 4. `NETD_TEST_SEED` has only the one of that seed, and tells its story.
 
 #![expect(
     clippy::unwrap_used,
@@ -44,7 +44,14 @@ fn managers_keep_their_promises_whatever_happens() {
         return;
     }
     let is_long = env::var_os("NETD_TEST_LONG").is_some();
-    let (next, lives) = (AtomicU64::new(0), if is_long { 5_000 } else { 200 });
+    let (next, lives) = (
+        AtomicU64::new(0),
+        if is_long {
+            5_000
+        } else {
+            tier::quick_or_full(4, 200)
+        },
+    );
     let threads = thread::available_parallelism().unwrap().get();
     let bad = thread::scope(|scope| {
         let work = || {
@@ -70,7 +77,7 @@ fn managers_keep_their_promises_whatever_happens() {
 
 #[test]
 fn a_seed_tells_the_same_story_again() {
-    for seed in 0..10 {
+    for seed in 0..tier::quick_or_full(1, 10) {
         let (first, second) = (story(seed), story(seed));
         let differs = first.iter().zip(&second).find(|(one, other)| one != other);
         assert_eq!(differs, None, "seed {seed}");

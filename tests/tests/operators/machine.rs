@@ -1,4 +1,4 @@
-//! A node: it follows its assignment as `node::worker` and `node::volumes` do, with the real store of volumes.
+//! A node: it follows its assignment as `workloads::worker` and `cluster_node::volumes` do, with the real store of volumes.
 
 use std::collections::BTreeMap;
 use std::fs;

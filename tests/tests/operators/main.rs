@@ -1,6 +1,6 @@
 //! Operators' sequences against the managers' decisions, with nodes that keep volumes in real directories.
 //!
-//! `NETD_TEST_LONG` has 2,000 seeds instead of 20. `NETD_TEST_SEED` has only that one.
+//! `NETD_TEST_LONG` has 2,000 seeds instead of 20, and the default run has one. `NETD_TEST_SEED` has only that one.
 
 #![expect(
     clippy::unwrap_used,
@@ -22,7 +22,7 @@ fn no_sequence_of_everyday_commands_loses_or_forks_data() {
     let count = if env::var_os("NETD_TEST_LONG").is_some() {
         2_000
     } else {
-        20
+        tier::quick_or_full(1, 20)
     };
     let only = env::var("NETD_TEST_SEED").map(|it| it.parse().unwrap());
     for seed in only.map_or(0..count, |it| it..it + 1) {

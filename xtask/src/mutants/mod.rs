@@ -30,6 +30,9 @@ use tree::Tree;
 const PACKETS_VARIABLE: &str = "NETD_TEST_PACKETS";
 const PACKETS: &str = "30000";
 
+/// A copy of the tree has no unpacked clients of its own.
+const CLIENTS_VARIABLE: &str = "NETD_TEST_CLIENTS";
+
 const LIMIT: Duration = Duration::from_secs(10 * 60);
 
 /// Packages that do not need the eBPF object.
@@ -62,6 +65,7 @@ pub(crate) fn execute(workspace: &Workspace, filter: Option<&str>) -> Result<Exi
         return Ok(finish(Tally::default()));
     }
     let toolchain = setup::tests(workspace)?;
+    setup::all_labs(workspace, false)?;
     let trees: Vec<Tree> = (0..COPIES.min(patches.len()))
         .map(|number| Tree::of(workspace, number))
         .collect();
@@ -207,6 +211,7 @@ impl TestTree<'_> {
             }
             let mut program = suite.command(Some(&selection.filter));
             program.env(DIRECTORY_VARIABLE, Profile::Dev.directory(tree));
+            program.env(CLIENTS_VARIABLE, self.tree.original().clients());
             program.env(PACKETS_VARIABLE, PACKETS);
             program.env(object::VARIABLE, object::path(tree));
             let limits = Limits {

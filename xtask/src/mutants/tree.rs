@@ -32,6 +32,11 @@ impl Tree {
         }
     }
 
+    /// The workspace that is copied.
+    pub(super) fn original(&self) -> &Workspace {
+        &self.original
+    }
+
     /// The copy, as a workspace.
     pub(super) fn workspace(&self) -> &Workspace {
         &self.copy

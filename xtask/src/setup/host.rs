@@ -13,47 +13,55 @@ use crate::workspace::Workspace;
 /// A program or an absolute path, or several with `|` of which one is enough, and its Debian package.
 pub(super) type Tool = (&'static str, &'static str);
 
-/// Programs for labs and the demo, whose nodes run containers.
+/// Programs for labs and the demo, whose nodes run containers, beside those of [`CORE`].
 pub(super) const LAB: &[Tool] = &[
     ("busybox", "busybox-static"),
     ("curl", "curl"),
     ("ethtool", "ethtool"),
-    ("ip", "iproute2"),
-    ("nft", "nftables"),
-    ("nsenter", "util-linux"),
     ("openssl", "openssl"),
-    ("ping", "iputils-ping"),
     ("restic", "restic"),
     ("rsync", "rsync"),
     ("runc|crun", "runc"),
     ("strip", "binutils"),
-    ("sysctl", "procps"),
 ];
 
 /// The programs of `examples/shop`, for the demo and for tests.
 pub(super) const SHOP: &[Tool] = &[NGINX, ("pg_ctlcluster", "postgresql")];
 
-/// Further programs for tests.
+/// Programs for all tests that use the network.
+pub(super) const CORE: &[Tool] = &[
+    ("ip", "iproute2"),
+    ("nft", "nftables"),
+    ("nsenter", "util-linux"),
+    ("ping", "iputils-ping"),
+    ("sysctl", "procps"),
+];
+
+/// Further programs for the default run of the tests.
 pub(super) const TESTS: &[Tool] = &[
-    ("bird", "bird2"),
     ("buildah", "buildah"),
     ("catatonit", "catatonit"),
-    ("cfssl", "golang-cfssl"),
     ("crun", "crun"),
     DIG,
     DOCKERD,
-    ETCD,
-    ("faketime", "faketime"),
     ("git", "git"),
-    HAPROXY,
     ("iptables-legacy", "iptables"),
-    ("mariadb-dump", "mariadb-client"),
-    ("mariadbd", "mariadb-server-core"),
     ("musl-gcc", "musl-tools"),
-    ("redis-server", "redis-server"),
     REGISTRY,
     ("runc", "runc"),
     SKOPEO,
+];
+
+/// Further programs for the labs outside the default run, beside those of [`SHOP`].
+pub(super) const ALL_LABS: &[Tool] = &[
+    ("bird", "bird2"),
+    ("cfssl", "golang-cfssl"),
+    ETCD,
+    ("faketime", "faketime"),
+    HAPROXY,
+    ("mariadb-dump", "mariadb-client"),
+    ("mariadbd", "mariadb-server-core"),
+    ("redis-server", "redis-server"),
     ("xz", "xz-utils"),
     (
         "/usr/share/keyrings/debian-archive-keyring.gpg",
@@ -112,15 +120,19 @@ const SKOPEO: Tool = ("skopeo", "skopeo");
 
 /// The programs for the benchmarks that `arguments` name, or for all.
 pub(super) fn peers(arguments: &[String]) -> Vec<Tool> {
+    let mut tools = of_benchmarks(PEERS, arguments);
+    let profiles = arguments.iter().any(|word| word == "--profile");
+    tools.extend(profiles.then_some(("perf", "linux-perf")));
+    tools
+}
+
+/// The entries of `table` for the benchmarks that `arguments` name, or for all.
+pub(super) fn of_benchmarks<T: Copy>(table: &[(&str, &[T])], arguments: &[String]) -> Vec<T> {
     let is_name = |word: &&String| word.starts_with(char::is_alphabetic);
     let names: Vec<_> = arguments.iter().filter(is_name).collect();
-    let is_named = |peer: &str| names.is_empty() || names.iter().any(|it| it.starts_with(peer));
-    let named = PEERS.iter().filter(|(peer, _)| is_named(peer));
-    let tools = named.flat_map(|(_, tools)| tools.iter().copied());
-    let profiles = arguments.iter().any(|it| it == "--profile");
-    tools
-        .chain(profiles.then_some(("perf", "linux-perf")))
-        .collect()
+    let is_named = |peer: &str| names.is_empty() || names.iter().any(|name| name.starts_with(peer));
+    let named = table.iter().filter(|(peer, _)| is_named(peer));
+    named.flat_map(|(_, tools)| tools.iter().copied()).collect()
 }
 
 /// Whether `tools` have Docker's daemon, which is used by its client.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use toml::{Table, Value};
 
-use super::Request;
+use super::{Request, Tier};
 use crate::binaries::{self, Profile, TEST_FEATURES};
 use crate::object;
 use crate::process::{cargo, command, output, run, run_cargo, say};
@@ -31,10 +31,11 @@ pub(super) fn ensure(
     toolchain: &Toolchain,
     request: &Request,
 ) -> Result<Option<PathBuf>> {
+    let is_long = request.tier == Tier::Long;
     let is_needed = match &request.filter {
         Some(filter) if format!("{TEST}{RELEASE}").contains(filter) => true,
-        Some(filter) => request.long && [super::INTEGRATION, super::NODES].contains(&&**filter),
-        None => request.long,
+        Some(filter) => is_long && [super::INTEGRATION, super::NODES].contains(&&**filter),
+        None => is_long,
     };
     if !is_needed {
         return Ok(None);

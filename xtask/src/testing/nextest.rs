@@ -1,7 +1,7 @@
 //! Runs tests by cargo-nextest, on the schedule of `.config/nextest.toml`.
 //!
-//! Only the simulations need optimised code. They are compiled while the other tests run, and a second nextest runs them
-//! afterwards: beside the labs, they would take several times as long.
+//! Only the simulations with all their seeds need optimised code. They are compiled while the other tests run, and a second
+//! nextest runs them afterwards: beside the labs, they would take several times as long.
 
 use std::fs::{self, File};
 use std::num::NonZero;
@@ -11,10 +11,12 @@ use std::{env, thread};
 
 use anyhow::{Context, Result, ensure};
 
+use super::labs::DefaultLabs;
+use super::logs::{self, Logs};
 use super::pool::{self, Pool};
 use super::report::{self, Case};
 use super::suite::{ERROR_STACKS, SIMULATIONS, Suite};
-use super::{Request, earlier};
+use super::{INTEGRATION, NODES, Request, Tier, earlier};
 use crate::binaries::{self, Profile};
 use crate::process::{cargo, output, say};
 use crate::workspace::Workspace;
@@ -22,51 +24,62 @@ use crate::workspace::Workspace;
 /// Enables the long variants of tests.
 const LONG_VARIABLE: &str = "NETD_TEST_LONG";
 
+/// Has tests try few cases (`crates/shared/tier`).
+const QUICK_VARIABLE: &str = "NETD_TEST_QUICK";
+
 /// The tests that run only with `--long`: those in a module `long`.
 const LONG_TESTS: &str = "test(/(^|::)long::/)";
 
 /// Number of processors from which twice as many tests run at a time.
 const WIDE: usize = 4;
 
-/// Runs the selected tests of `suites`, which are built already.
+/// The built and selected tests of a run.
+#[derive(Debug)]
+pub(super) struct Plan<'a> {
+    /// Cargo's arguments that select the packages.
+    pub(super) packages: &'a [&'a str],
+    /// Their test programs.
+    pub(super) suites: &'a [Suite],
+    /// The only labs to run; `None` for all.
+    pub(super) labs: Option<&'a DefaultLabs>,
+    /// The directory with the build of the last release.
+    pub(super) earlier: Option<&'a Path>,
+}
+
+/// Runs the selected tests.
 ///
 /// # Errors
 /// When nextest fails for another reason than a failed test.
-pub(super) fn run(
-    workspace: &Workspace,
-    request: &Request,
-    suites: &[Suite],
-    earlier: Option<&Path>,
-) -> Result<Vec<Case>> {
-    let selected = request.filter.as_deref();
-    let selected = selected.map_or_else(|| "all()".to_owned(), |it| filterset(it, suites));
-    let selected = if request.long {
-        selected
+pub(super) fn run(workspace: &Workspace, request: &Request, plan: &Plan<'_>) -> Result<Vec<Case>> {
+    let selected = selection(request, plan);
+    let optimises = request.tier != Tier::Default && has_simulations(plan.suites, request)?;
+    let unoptimised = if optimises {
+        let (package, programs) = SIMULATIONS;
+        let simulations = programs.map(|program| format!("binary_id(={package}::{program})"));
+        format!("({selected}) - ({})", simulations.join(" | "))
     } else {
-        format!("({selected}) - {LONG_TESTS}")
+        selected.clone()
     };
-    let (package, programs) = SIMULATIONS;
-    let simulations = programs.map(|it| format!("binary_id(={package}::{it})"));
-    let others = format!("({selected}) - ({})", simulations.join(" | "));
     let profile = match thread::available_parallelism().map_or(1, NonZero::get) {
-        _ if request.long => "long",
+        _ if request.tier == Tier::Long => "long",
         WIDE.. => "wide",
         _ => "default",
     };
-    let mut nextest = nextest(cargo(workspace.root()), request, &others);
+    let logs = Logs::start(workspace)?;
+    let mut nextest = nextest(cargo(workspace.root()), request, &unoptimised);
     nextest
         .arg("--binaries-metadata")
-        .arg(list_programs(workspace)?)
-        .envs(earlier.map(|directory| (earlier::VARIABLE, directory)))
+        .arg(list_programs(workspace, plan.packages)?)
+        .envs(plan.earlier.map(|directory| (earlier::VARIABLE, directory)))
+        .env(logs::VARIABLE, &logs.directory)
         .env(
             binaries::DIRECTORY_VARIABLE,
             Profile::Dev.directory(workspace),
         );
-    let has_simulations = has_simulations(suites, request)?;
-    let pool = Pool::start(workspace)?;
+    let pool = Pool::start(workspace, request.core.is_none())?;
     let others = Run::start(workspace, nextest.env(pool::VARIABLE, &pool.name), profile)?;
     let log = workspace.target().join("nextest/simulations.log");
-    let build = has_simulations.then(|| build_simulations(workspace, request, &log));
+    let build = optimises.then(|| build_simulations(workspace, request, &log));
     let (cases, pool) = (others.finish(), pool.finish());
     let simulated = build.map_or(Ok(Vec::new()), |build| {
         say("test: waiting for the build of the simulations");
@@ -75,12 +88,29 @@ pub(super) fn run(
         let mut nextest = simulation_run(workspace, request, &selected);
         Run::start(workspace, &mut nextest, "simulations")?.finish()
     });
-    let leftovers = pool.err().map(|error| Case::failure(&format!("{error:#}")));
-    Ok(cases?
-        .into_iter()
-        .chain(simulated?)
-        .chain(leftovers)
-        .collect())
+    let mut cases = cases?;
+    logs.sort_out(&mut cases)?;
+    cases.extend(simulated?);
+    if pool.is_err() {
+        cases.push(Case::of_check("the pool leaves nothing behind", pool));
+    }
+    Ok(cases)
+}
+
+/// The tests of a request, in the language of nextest's filters.
+fn selection(request: &Request, plan: &Plan<'_>) -> String {
+    let mut selected = match &request.filter {
+        Some(filter) => format!("({})", filterset(filter, plan.suites)),
+        None => "all()".to_owned(),
+    };
+    if request.tier != Tier::Long {
+        selected += &format!(" - {LONG_TESTS}");
+    }
+    if let Some(labs) = plan.labs {
+        let listed = labs.filterset();
+        selected += &format!(" - (binary_id(={INTEGRATION}::{NODES}) - ({listed}))");
+    }
+    selected
 }
 
 /// Starts the build of the simulations, with its output in `log`.
@@ -103,8 +133,7 @@ fn simulation_run(workspace: &Workspace, request: &Request, selected: &str) -> C
 
 fn has_simulations(suites: &[Suite], request: &Request) -> Result<bool> {
     for suite in suites.iter().filter(|it| it.is_simulation()) {
-        let listed = output(suite.command(request.filter.as_deref()).arg("--list"))?;
-        if listed.lines().any(|line| line.ends_with(": test")) {
+        if !suite.test_names(request.filter.as_deref())?.is_empty() {
             return Ok(true);
         }
     }
@@ -112,16 +141,11 @@ fn has_simulations(suites: &[Suite], request: &Request) -> Result<bool> {
 }
 
 /// Writes the list of test programs, with which nextest does not need cargo's lock of the build directory.
-fn list_programs(workspace: &Workspace) -> Result<PathBuf> {
+fn list_programs(workspace: &Workspace, packages: &[&str]) -> Result<PathBuf> {
     let mut list = cargo(workspace.root());
-    list.args([
-        "nextest",
-        "list",
-        "--workspace",
-        "--tests",
-        "--cargo-profile=dev",
-    ])
-    .args(["--list-type=binaries-only", "--message-format=json"]);
+    list.args(["nextest", "list", "--tests", "--cargo-profile=dev"])
+        .args(packages)
+        .args(["--list-type=binaries-only", "--message-format=json"]);
     let directory = workspace.target().join("nextest");
     let (file, programs) = (directory.join("programs.json"), output(&mut list)?);
     fs::create_dir_all(&directory)
@@ -138,9 +162,11 @@ fn nextest(mut cargo: Command, request: &Request, filterset: &str) -> Command {
         "--filterset",
         filterset,
     ]);
-    if request.long {
-        cargo.env(LONG_VARIABLE, "1");
-    }
+    match request.tier {
+        Tier::Default => cargo.env(QUICK_VARIABLE, "1"),
+        Tier::All => cargo.env_remove(QUICK_VARIABLE),
+        Tier::Long => cargo.env_remove(QUICK_VARIABLE).env(LONG_VARIABLE, "1"),
+    };
     if env::var_os(ERROR_STACKS).is_none() {
         cargo.env(ERROR_STACKS, "0");
     }

@@ -13,17 +13,23 @@ use crate::workspace::Workspace;
 /// Names the pool to the tests.
 pub(super) const VARIABLE: &str = "NETD_TEST_POOL";
 
-/// A running `netd-lab pool`. It cleans up when this process ends, for whatever reason.
+/// A running `netd-lab pool` or `netd-recycler`. It cleans up when this process ends, for whatever reason.
 pub(super) struct Pool {
     process: Child,
     pub(super) name: String,
 }
 
 impl Pool {
-    pub(super) fn start(workspace: &Workspace) -> Result<Self> {
-        let program = Profile::Dev.directory(workspace).join("netd-lab");
+    /// `has_labs` is false for the core alone, whose build has no `netd-lab`.
+    pub(super) fn start(workspace: &Workspace, has_labs: bool) -> Result<Self> {
+        let program = if has_labs {
+            "netd-lab"
+        } else {
+            "netd-recycler"
+        };
+        let program = Profile::Dev.directory(workspace).join(program);
         let mut process = command(&program.display().to_string())
-            .arg("pool")
+            .args(has_labs.then_some("pool"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             // Out of the reach of Ctrl-C.

@@ -11,23 +11,23 @@ pub(super) const SKIPPED: &str = "SKIPPED: ";
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Case {
     program: String,
-    name: String,
+    pub(super) name: String,
     pub(super) has_failed: bool,
     /// Its reasons for not running, as a whole or in part.
     skips: Vec<String>,
     /// The end of a failed test's error output, for logs of which only the end is kept.
-    last_lines: Vec<String>,
+    pub(super) last_lines: Vec<String>,
 }
 
 impl Case {
-    /// A failure outside the tests.
-    pub(super) fn failure(what: &str) -> Self {
+    /// The result of a check outside the test programs.
+    pub(super) fn of_check(name: &str, result: anyhow::Result<()>) -> Self {
         Self {
-            program: "after the tests:".to_owned(),
-            name: what.to_owned(),
-            has_failed: true,
+            program: "xtask".to_owned(),
+            name: name.to_owned(),
+            has_failed: result.is_err(),
             skips: Vec::new(),
-            last_lines: Vec::new(),
+            last_lines: Vec::from_iter(result.err().map(|error| format!("    {error:#}"))),
         }
     }
 }

@@ -7,15 +7,15 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use crate::process::{cargo, command, run_cargo};
+use crate::process::{cargo, command, output, run_cargo};
 use crate::workspace::Workspace;
 use crate::{binaries, object};
 
 /// Enables backtraces for errors other than panics.
 pub(super) const ERROR_STACKS: &str = "RUST_LIB_BACKTRACE";
 
-/// The package with the simulations, and their test programs. They are built with cargo's profile `test`, which
-/// optimises; all others with `dev`.
+/// The package with the simulations, and their test programs. For all their seeds they are built with cargo's profile
+/// `test`, which optimises; all others with `dev`.
 pub(crate) const SIMULATIONS: (&str, [&str; 3]) =
     ("netd-tests", ["gossip", "managers", "operators"]);
 
@@ -63,6 +63,18 @@ impl Suite {
         } else {
             format!("{} {}", self.package, self.target)
         }
+    }
+
+    /// The names of the tests that `filter` selects.
+    ///
+    /// # Errors
+    /// When the program cannot list its tests.
+    pub(super) fn test_names(&self, filter: Option<&str>) -> Result<Vec<String>> {
+        let listed = output(self.command(filter).arg("--list"))?;
+        let names = listed
+            .lines()
+            .filter_map(|line| line.strip_suffix(": test"));
+        Ok(names.map(str::to_owned).collect())
     }
 
     /// The command for the tests selected by `filter`: all of them if that is the name of the

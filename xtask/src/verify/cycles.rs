@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use super::Findings;
 use crate::workspace::Workspace;
 
 /// Crate directories with the modules that are still part of a cycle. Entries may only be removed.
@@ -57,7 +56,7 @@ type Graph = BTreeMap<String, BTreeMap<String, PathBuf>>;
 type Sources = BTreeMap<PathBuf, String>;
 
 /// Checks all crates.
-pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
+pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let mut crates: BTreeMap<String, Sources> = BTreeMap::new();
     for source in workspace.sources()? {
         let path = source.to_string_lossy();
@@ -75,7 +74,7 @@ pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
             sources.insert(file.into(), text);
         }
     }
-    let mut findings = Findings::default();
+    let mut findings = Vec::new();
     for (directory, sources) in &crates {
         let known = KNOWN.iter().filter(|(known, _)| known == directory);
         let known = known.flat_map(|(_, modules)| modules.split_whitespace());
@@ -94,7 +93,7 @@ fn as_part_of_commands(path: &str, text: &str) -> Option<(PathBuf, String)> {
     Some((file.into(), text.replace("control::command::", "crate::")))
 }
 
-fn judge(directory: &str, graph: &Graph, known: &BTreeSet<&str>, findings: &mut Findings) {
+fn judge(directory: &str, graph: &Graph, known: &BTreeSet<&str>, findings: &mut Vec<String>) {
     for module in graph.keys().map(String::as_str) {
         match shortest_cycle(graph, module) {
             Some(cycle) if !known.contains(module) => {
@@ -105,9 +104,9 @@ fn judge(directory: &str, graph: &Graph, known: &BTreeSet<&str>, findings: &mut 
                 let steps: Vec<_> = cycle.windows(2).map(step).collect();
                 let steps = steps.join(", ");
                 let error = format!("{directory}: `{module}` is in a cycle: {steps}");
-                findings.wrong.push(error);
+                findings.push(error);
             }
-            None if known.contains(module) => findings.noted.push(format!(
+            None if known.contains(module) => findings.push(format!(
                 "{directory}: `{module}` is in no cycle: remove it from the known ones"
             )),
             Some(_) | None => {}
@@ -272,7 +271,7 @@ mod tests {
             ("c/mod.rs", "use super::a;"),
         ];
         assert_eq!(
-            findings(&files, &[]).wrong[0],
+            findings(&files, &[])[0],
             "x: `a` is in a cycle: a.rs imports b, b/inner.rs imports c, c/mod.rs imports a"
         );
     }
@@ -288,22 +287,22 @@ mod tests {
             ("b/c.rs", "use super::a;\n#[cfg(test)]\nmod kills;"),
             ("b/c/kills.rs", "use crate::a;"),
         ];
-        assert!(findings(&files, &[]).wrong.is_empty());
-        assert_eq!(findings(&files, &["a"]).noted.len(), 1);
+        assert!(findings(&files, &[]).is_empty());
+        assert_eq!(findings(&files, &["a"]).len(), 1);
     }
 
     #[test]
     fn known_cycle_may_not_grow() {
         let mut files = vec![("a.rs", "use crate::{b, c};"), ("b.rs", "use crate::a;")];
-        assert!(findings(&files, &["a", "b"]).wrong.is_empty());
+        assert!(findings(&files, &["a", "b"]).is_empty());
         files.push(("c.rs", "#[cfg(test)]\nmod tests;\nuse crate::b;"));
-        assert_eq!(findings(&files, &["a", "b"]).wrong.len(), 1);
+        assert_eq!(findings(&files, &["a", "b"]).len(), 1);
     }
 
-    fn findings(files: &[(&str, &str)], known: &[&str]) -> Findings {
+    fn findings(files: &[(&str, &str)], known: &[&str]) -> Vec<String> {
         let sources = files.iter().map(|&(file, text)| (file.into(), text.into()));
         let known = known.iter().copied().collect();
-        let mut findings = Findings::default();
+        let mut findings = Vec::new();
         judge("x", &graph(&sources.collect()), &known, &mut findings);
         findings
     }

@@ -2,7 +2,6 @@
 
 use anyhow::Result;
 
-use super::Findings;
 use crate::workspace::Workspace;
 
 /// A habit of writing.
@@ -38,7 +37,7 @@ const HABITS: &[Habit] = &[
 ];
 
 /// Counts the lines of Rust sources and documentation with each habit.
-pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
+pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let mut counts = [0; HABITS.len()];
     for source in workspace.sources()? {
         let is_prose = source
@@ -55,16 +54,15 @@ pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
             }
         }
     }
-    let mut findings = Findings::default();
+    let mut findings = Vec::new();
     for (habit, count) in HABITS.iter().zip(counts) {
         let (limit, advice) = (habit.limit, habit.advice);
         let fact = format!("{count} lines have {:?}", habit.phrases);
         if count > limit {
             let error = format!("{fact}, {limit} at most: {advice}");
-            findings.wrong.push(error);
+            findings.push(error);
         } else if count < limit {
-            let note = format!("{fact}: lower the limit in {}", file!());
-            findings.noted.push(note);
+            findings.push(format!("{fact}: lower the limit in {}", file!()));
         }
     }
     Ok(findings)

@@ -5,14 +5,13 @@ use std::path::PathBuf;
 use anyhow::Result;
 use toml::Table;
 
-use super::Findings;
 use super::manifests::{self, Manifest};
 use crate::workspace::Workspace;
 
 /// The dependencies allowed for one of our crates.
 struct Layer {
     package: &'static str,
-    /// Our own crates, for tests as well.
+    /// Our own crates, for tests as well. All tests may also use `netd-tier`.
     ours: &'static [&'static str],
     foreign: Foreign,
 }
@@ -90,6 +89,11 @@ const LAYERS: &[Layer] = &[
         package: "netd-tick",
         ours: &[],
         foreign: Foreign::Only(&["tokio"]),
+    },
+    Layer {
+        package: "netd-tier",
+        ours: &[],
+        foreign: Foreign::Only(&[]),
     },
     Layer {
         package: "netd-templates",
@@ -222,6 +226,27 @@ const LAYERS: &[Layer] = &[
         foreign: Foreign::AllBut(KERNEL),
     },
     Layer {
+        package: "netd-agent",
+        ours: &[
+            "netd-dataplane",
+            "netd-dns",
+            "netd-gossip",
+            "netd-model",
+            "netd-swim",
+            "netd-tick",
+            "netd-topology",
+        ],
+        foreign: Foreign::AllBut(&[
+            "axum",
+            "aya",
+            "aya-",
+            "hyper",
+            "hyper-",
+            "netlink-",
+            "rtnetlink",
+        ]),
+    },
+    Layer {
         package: "netd-backup",
         ours: &["netd-api", "netd-mounts"],
         foreign: Foreign::AllBut(SOCKETS),
@@ -234,14 +259,13 @@ const LAYERS: &[Layer] = &[
     Layer {
         package: "netd-workloads",
         ours: &[
+            "netd-agent",
             "netd-api",
             "netd-backup",
             "netd-control",
             "netd-dataplane",
-            "netd-formats",
             "netd-gossip",
             "netd-images",
-            "netd-swim",
             "netd-model",
             "netd-mounts",
             "netd-proxy",
@@ -253,6 +277,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         package: "netd-cluster-node",
         ours: &[
+            "netd-agent",
             "netd-api",
             "netd-control",
             "netd-dataplane",
@@ -274,6 +299,7 @@ const LAYERS: &[Layer] = &[
     Layer {
         package: "netd-api-server",
         ours: &[
+            "netd-agent",
             "netd-migrate",
             "netd-tick",
             "netd-api",
@@ -303,12 +329,12 @@ const LAYERS: &[Layer] = &[
     Layer {
         package: "netd",
         ours: &[
+            "netd-agent",
             "netd-api",
             "netd-catalog",
             "netd-dataplane",
             "netd-dns",
             "netd-docker",
-            "netd-gossip",
             "netd-images",
             "netd-swim",
             "netd-cluster-node",
@@ -317,7 +343,6 @@ const LAYERS: &[Layer] = &[
             "netd-api-server",
             "netd-tunnel",
             "netd-topology",
-            "netd-tick",
         ],
         foreign: Foreign::AllBut(KERNEL),
     },
@@ -372,6 +397,16 @@ const LAYERS: &[Layer] = &[
         foreign: Foreign::AllBut(&[]),
     },
     Layer {
+        package: "netd-programs",
+        ours: &[
+            "netd-abi",
+            "netd-dataplane",
+            "netd-integration",
+            "netd-model",
+        ],
+        foreign: Foreign::AllBut(&[]),
+    },
+    Layer {
         package: "netd-bench",
         ours: &[
             "netd-abi",
@@ -394,7 +429,7 @@ const LAYERS: &[Layer] = &[
 ];
 
 /// Checks the dependencies of every manifest.
-pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
+pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let (manifests, shared) = manifests::read(workspace)?;
     let ours: Vec<&str> = manifests
         .iter()
@@ -404,10 +439,7 @@ pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
         .iter()
         .flat_map(|manifest| violations(manifest, &shared, &ours))
         .collect();
-    Ok(Findings {
-        wrong,
-        noted: Vec::new(),
-    })
+    Ok(wrong)
 }
 
 fn violations(manifest: &Manifest, shared: &Table, ours: &[&str]) -> Vec<String> {
@@ -423,7 +455,7 @@ fn violations(manifest: &Manifest, shared: &Table, ours: &[&str]) -> Vec<String>
     for dependency in manifest.dependencies(shared) {
         let package = dependency.package.as_str();
         let allowed = if ours.contains(&package) {
-            layer.ours.contains(&package)
+            layer.ours.contains(&package) || dependency.dev && package == "netd-tier"
         } else {
             dependency.dev || layer.foreign.allows(package)
         };

@@ -4,12 +4,11 @@ use std::path::{Component, Path, PathBuf};
 
 use anyhow::Result;
 
-use super::Findings;
 use crate::workspace::Workspace;
 
 /// Checks the links of all Markdown files.
-pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
-    let mut findings = Findings::default();
+pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
+    let mut findings = Vec::new();
     for source in workspace.sources()? {
         if source.extension().is_none_or(|extension| extension != "md") {
             continue;
@@ -19,9 +18,7 @@ pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
         };
         for (line, link) in links(&text) {
             if let Some(what) = broken(workspace, &source, link)? {
-                findings
-                    .wrong
-                    .push(format!("{}:{line}: {link}: {what}", source.display()));
+                findings.push(format!("{}:{line}: {link}: {what}", source.display()));
             }
         }
     }

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use toml::{Table, Value};
 
-use super::Findings;
 use crate::workspace::Workspace;
 
 /// Cryptographic libraries that need an external toolchain, or the system's library.
@@ -136,20 +135,20 @@ fn text(workspace: &Workspace, path: &Path) -> Result<String> {
 }
 
 /// Checks that versions and lints are defined once, and that no banned crate is used.
-pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
+pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let (manifests, shared) = read(workspace)?;
-    let mut findings = Findings::default();
+    let mut findings = Vec::new();
     // The eBPF programs are a separate workspace with their own settings.
     for manifest in manifests
         .iter()
         .filter(|manifest| manifest.directory != Path::new("ebpf"))
     {
-        findings.wrong.extend(inheritance(manifest, &shared));
+        findings.extend(inheritance(manifest, &shared));
     }
     for lock in ["Cargo.lock", "ebpf/Cargo.lock"] {
         let lock = text(workspace, Path::new(lock))?;
         for package in banned(&lock) {
-            findings.wrong.push(format!(
+            findings.push(format!(
                 "{package} must not be linked (`cargo tree -i {package}`)"
             ));
         }

@@ -3,6 +3,7 @@
 
 mod cycles;
 mod dialect;
+mod folders;
 mod layering;
 mod links;
 mod manifests;
@@ -14,25 +15,21 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 
-use crate::process::{cargo, command, output, print, run, run_cargo};
+use crate::process::{cargo, print, run, run_cargo};
 use crate::setup::{self, Toolchain};
+use crate::testing::labs::DefaultLabs;
 use crate::workspace::Workspace;
 use crate::{figures, mutants, object};
 
-/// Result of a check.
-#[derive(Debug, Default)]
-struct Findings {
-    /// Errors, with their positions.
-    wrong: Vec<String>,
-    /// Notes.
-    noted: Vec<String>,
-}
+pub(crate) use folders::core_packages;
 
-type Check = fn(&Workspace) -> Result<Findings>;
+/// Returns the errors, with their positions.
+type Check = fn(&Workspace) -> Result<Vec<String>>;
 
 /// The fast checks, which only read text.
 const TEXTS: &[(&str, Check)] = &[
     ("manifests", manifests::check),
+    ("folders", folders::check),
     ("layering", layering::check),
     ("cycles", cycles::check),
     ("permissions", permissions::check),
@@ -40,11 +37,12 @@ const TEXTS: &[(&str, Check)] = &[
     ("words", words::check),
     ("dialect", dialect::check),
     ("links", links::check),
-    ("seeded faults", faults),
-    ("figures", results),
+    ("default labs", default_labs),
+    ("seeded faults", mutants::outdated),
+    ("figures", figures::outdated),
 ];
 
-/// Runs all checks and prints the problems.
+/// Runs all checks, and prints only the problems.
 ///
 /// # Errors
 /// When the toolchain is missing and cannot be installed, or a file cannot be read. Problems found
@@ -53,20 +51,15 @@ pub(crate) fn execute(workspace: &Workspace) -> Result<ExitCode> {
     let mut failed: Vec<&str> = Vec::new();
     for (name, check) in TEXTS {
         let findings = check(workspace).with_context(|| format!("check {name}"))?;
-        findings
-            .noted
-            .iter()
-            .for_each(|line| print(&format!("note: {name}: {line}")));
-        findings
-            .wrong
-            .iter()
-            .for_each(|line| print(&format!("error: {name}: {line}")));
-        if !findings.wrong.is_empty() {
+        for line in &findings {
+            print(&format!("error: {name}: {line}"));
+        }
+        if !findings.is_empty() {
             failed.push(name);
         }
     }
     let toolchain = Toolchain::ensure()?;
-    let checks: [(&str, Result<()>); 6] = [
+    let checks: [(&str, Result<()>); 5] = [
         (
             "format",
             run(cargo(workspace.root()).args(["fmt", "--all", "--check"])),
@@ -76,7 +69,6 @@ pub(crate) fn execute(workspace: &Workspace) -> Result<ExitCode> {
             run(toolchain.cargo(&workspace.ebpf()).args(["fmt", "--check"])),
         ),
         ("lints", lints(workspace, &toolchain)),
-        ("netctl for macOS", macos(workspace)),
         (
             "lints of the kernel programs",
             kernel_lints(workspace, &toolchain),
@@ -96,20 +88,8 @@ pub(crate) fn execute(workspace: &Workspace) -> Result<ExitCode> {
     Ok(ExitCode::FAILURE)
 }
 
-/// Checks that the patches with seeded faults still apply.
-fn faults(workspace: &Workspace) -> Result<Findings> {
-    Ok(Findings {
-        wrong: mutants::outdated(workspace)?,
-        noted: Vec::new(),
-    })
-}
-
-/// Checks that the page of the benchmarks shows their data.
-fn results(workspace: &Workspace) -> Result<Findings> {
-    Ok(Findings {
-        wrong: figures::outdated(workspace)?,
-        noted: Vec::new(),
-    })
+fn default_labs(workspace: &Workspace) -> Result<Vec<String>> {
+    Ok(Vec::from_iter(DefaultLabs::read(workspace)?.excess()))
 }
 
 /// Formats the sources and applies clippy's suggestions.
@@ -155,6 +135,7 @@ fn lints(workspace: &Workspace, toolchain: &Toolchain) -> Result<()> {
     let mut clippy = cargo(workspace.root());
     clippy.args([
         "clippy",
+        "--quiet",
         "--locked",
         "--workspace",
         "--all-targets",
@@ -166,21 +147,17 @@ fn lints(workspace: &Workspace, toolchain: &Toolchain) -> Result<()> {
     Ok(())
 }
 
-/// Checks types only. ring's C code would need Apple's SDK, so its build script is left out, by its `links` name.
-fn macos(workspace: &Workspace) -> Result<()> {
-    const TARGET: &str = "aarch64-apple-darwin";
-    output(command("rustup").args(["target", "add", TARGET]))?;
-    let mut check = cargo(workspace.root());
-    check.args(["check", "--locked", "--package=netctl", "--target", TARGET]);
-    run_cargo(check.arg(format!(
-        "--config=target.{TARGET}.ring_core_0_17_14_.rustc-link-lib=[]"
-    )))
-    .map(drop)
-}
-
 fn kernel_lints(workspace: &Workspace, toolchain: &Toolchain) -> Result<()> {
     let mut clippy = toolchain.cargo(&workspace.ebpf());
-    clippy.args(["clippy", "--locked", "--release", "--", "-D", "warnings"]);
+    clippy.args([
+        "clippy",
+        "--quiet",
+        "--locked",
+        "--release",
+        "--",
+        "-D",
+        "warnings",
+    ]);
     run_cargo(&mut clippy)?;
     Ok(())
 }

@@ -6,7 +6,6 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::Findings;
 use crate::workspace::Workspace;
 
 /// The required attribute of crate roots by path prefix; the first match applies.
@@ -28,8 +27,8 @@ const OPEN: &[&str] = &[
 const IMPLEMENTATIONS: &str = "crates/core/abi/src";
 
 /// Checks all Rust sources.
-pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
-    let mut findings = Findings::default();
+pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
+    let mut findings = Vec::new();
     for source in workspace.sources()? {
         if source.extension().is_none_or(|extension| extension != "rs") {
             continue;
@@ -37,10 +36,10 @@ pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
         let Some(text) = workspace.text(&source)? else {
             continue;
         };
-        findings.wrong.extend(statement(&source, &text));
-        findings.wrong.extend(removal(&source, &text));
+        findings.extend(statement(&source, &text));
+        findings.extend(removal(&source, &text));
         if !OPEN.iter().any(|open| source.starts_with(open)) {
-            findings.wrong.extend(unsafe_uses(&source, &text));
+            findings.extend(unsafe_uses(&source, &text));
         }
     }
     Ok(findings)

@@ -2,18 +2,14 @@
 
 use anyhow::Result;
 
-use super::Findings;
 use crate::workspace::Workspace;
 
 /// Maximum number of lines.
 const MAX_LINES: usize = 600;
 
-/// Number of lines from which a note is printed.
-const NOTE_LINES: usize = 400;
-
 /// Counts the lines of all Rust sources.
-pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
-    let mut findings = Findings::default();
+pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
+    let mut findings = Vec::new();
     for source in workspace.sources()? {
         if source.extension().is_none_or(|extension| extension != "rs") {
             continue;
@@ -21,14 +17,9 @@ pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
         let lines = workspace
             .text(&source)?
             .map_or(0, |text| text.lines().count());
-        let line = format!(
-            "{} has {lines} lines, {MAX_LINES} at most",
-            source.display()
-        );
-        match lines {
-            _ if lines > MAX_LINES => findings.wrong.push(line),
-            _ if lines > NOTE_LINES => findings.noted.push(line),
-            _ => {}
+        if lines > MAX_LINES {
+            let source = source.display();
+            findings.push(format!("{source} has {lines} lines, {MAX_LINES} at most"));
         }
     }
     Ok(findings)

@@ -5,7 +5,6 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use super::Findings;
 use crate::workspace::Workspace;
 
 /// Markers of unfinished work; allowed with a reference to an issue, `(#`.
@@ -34,11 +33,11 @@ const VAGUE: &[&str] = &[
 const PERSONAL: &[&str] = &[concat!("/ho", "me/"), concat!("/ro", "ot/")];
 
 /// Checks all texts.
-pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
-    let mut findings = Findings::default();
+pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
+    let mut findings = Vec::new();
     let checkout = workspace.root().display().to_string();
     for source in workspace.sources()? {
-        findings.wrong.extend(vague(&source));
+        findings.extend(vague(&source));
         let Some(text) = workspace.text(&source)? else {
             continue;
         };
@@ -50,9 +49,7 @@ pub(super) fn check(workspace: &Workspace) -> Result<Findings> {
                 .then(|| unfinished(line).or_else(|| disabled(line)))
                 .flatten();
             if let Some(what) = marker.or_else(|| machine_path(line, &checkout)) {
-                findings
-                    .wrong
-                    .push(format!("{}:{}: {what}", source.display(), index + 1));
+                findings.push(format!("{}:{}: {what}", source.display(), index + 1));
             }
         }
     }

@@ -238,6 +238,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(tier::quick_or_full(12, 256)))]
+
         #[test]
         fn few_prefixes_cover_any_number(addresses in proptest::collection::vec(any::<[u8; 4]>(), 0..2000)) {
             let prefixes = addresses.iter().map(|it| IpNetwork::from(IpAddr::from(*it)));

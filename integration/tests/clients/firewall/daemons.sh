@@ -1,7 +1,7 @@
 # A published port and a process of a host meet the rules of firewalld and of fail2ban, with the same results.
 source "$(dirname "$0")/prelude.sh"
 need dbus-daemon
-unpack firewalld python3-{firewall,nftables,dbus,gi,jsonschema,attr,pyrsistent} fail2ban
+unpacked firewalld
 
 # background NODE COMMAND...: a daemon that ends with this script.
 background() {

@@ -40,18 +40,12 @@ notices() {
     eventually prints "*Firewall: $1 decides*" ask n2 status
 }
 
-# unpack PACKAGE...: takes Debian's packages without installing them, which would start them.
-unpack() {
-    install_once sh -c 'apt-get download "$@" && for package in *.deb; do dpkg-deb --extract "$package" root; done &&
-        cp -a root/lib root/usr/' - "$@"
-}
-
-# packaged NODE COMMAND...: runs a command on a node that has those packages, and an /etc of its own.
+# packaged NODE COMMAND...: runs a command on a node that has the packages in $TOOLS, and an /etc of its own.
 packaged() {
     mkdir -p "$1.host/"{etc,work,run}
     at "$1" unshare --mount --propagation slave sh -ec '
-        mount -t overlay overlay -o "lowerdir=$TOOLS/root/etc:/etc,upperdir=$0/etc,workdir=$0/work" /etc
-        mount -t overlay overlay -o "lowerdir=$TOOLS/root/usr:/usr" /usr
+        mount -t overlay overlay -o "lowerdir=$TOOLS/etc:/etc,upperdir=$0/etc,workdir=$0/work" /etc
+        mount -t overlay overlay -o "lowerdir=$TOOLS/usr:/usr" /usr
         # The bus must start no service of the machine.
         [ ! -d /usr/share/dbus-1/system-services ] || mount -t tmpfs empty /usr/share/dbus-1/system-services
         cd /

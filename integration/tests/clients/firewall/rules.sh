@@ -1,7 +1,7 @@
 # A published port and a process of a host meet the same rules of nftables, ufw and iptables-legacy, with the same results.
 source "$(dirname "$0")/prelude.sh"
 need iptables-legacy
-unpack ufw
+unpacked ufw
 
 # chain NODE FAMILY HOOK RULES: replaces the node's table. The cluster's own traffic always passes.
 chain() {

@@ -1,8 +1,7 @@
 # Certificates from Debian's pebble with real validations, through a change of the leader; added ones; a failed order.
 source "$(dirname "$0")/../prelude.sh"
 need openssl python3
-TOOLS=$TOOLS/pebble
-install_once from_debian pebble usr/bin/pebble usr/bin/pebble-challtestsrv
+unpacked pebble
 make_cluster
 netctl node promote n2 n3 >/dev/null
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use integration::catalog::Api;
 use integration::lab::{Lab, TIMEOUT};
 use integration::process::Process;
-use integration::{conda, report_skip, wait};
+use integration::{clients, report_skip, wait};
 use serde_json::{Value, json};
 
 const TRAEFIK: &str = "--global.checknewversion=false --global.sendanonymoususage=false --api.insecure \
@@ -45,9 +45,15 @@ client {
 const CONFINED: &str = r#"mount -t tmpfs -o ro none /sys/fs/cgroup && exec unshare --map-user=65534 --map-group=65534 "$@""#;
 
 pub(super) fn follow_scaling_and_an_update(lab: &Lab) -> Result<()> {
-    let programs = (conda::traefik()?, conda::prometheus()?, conda::nomad()?);
+    let programs = (
+        clients::from_conda("traefik"),
+        clients::from_conda("prometheus"),
+        clients::from_conda("nomad"),
+    );
     let (Some(traefik), Some(prometheus), Some(nomad)) = programs else {
-        report_skip("Traefik, Prometheus or Nomad is missing, and so is micromamba");
+        report_skip(
+            "needs Traefik, Prometheus and Nomad, which setup takes from conda-forge by micromamba",
+        );
         return Ok(());
     };
     let traefik = start(lab, "traefik", &traefik, TRAEFIK.split_whitespace())?;

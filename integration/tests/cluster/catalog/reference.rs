@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use integration::catalog::Api;
 use integration::lab::Lab;
-use integration::{conda, report_skip};
+use integration::{clients, report_skip};
 use serde_json::{Value, json};
 
 use super::{WEB, statuses};
@@ -77,8 +77,8 @@ pub(super) fn answers_are_like_those_of_consul(lab: &Lab, netd: &Api) -> Result<
         .send("PUT", "/v1/agent/service/register", "{}")?
         .receive()?;
     ensure!(written.status == 405, "{written:?}");
-    let Some(program) = conda::consul()? else {
-        report_skip("neither Consul nor micromamba is there");
+    let Some(program) = clients::from_conda("consul") else {
+        report_skip("needs Consul, which setup takes from conda-forge by micromamba");
         return Ok(());
     };
     let (consul, process) = Api::consul(lab, &program, "n2")?;

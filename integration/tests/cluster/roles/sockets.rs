@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use integration::lab::Lab;
-use integration::{can_make_labs, conda, image};
+use integration::{can_make_labs, clients, image};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
 use super::{pair, run, write_certificates};
@@ -19,8 +19,8 @@ fn traefik_on_a_worker_discovers_services_through_restarts() -> Result<()> {
     if !can_make_labs() {
         return Ok(());
     }
-    let Some(traefik) = conda::traefik()? else {
-        integration::report_skip("neither Traefik nor micromamba is there");
+    let Some(traefik) = clients::from_conda("traefik") else {
+        integration::report_skip("needs Traefik, which setup takes from conda-forge by micromamba");
         return Ok(());
     };
     let directory = tempfile::tempdir()?;

@@ -244,7 +244,11 @@ fn config() -> ProptestConfig {
     ProptestConfig {
         failure_persistence: None,
         rng_seed: proptest::test_runner::RngSeed::Fixed(1),
-        ..ProptestConfig::with_cases(if is_long { 500_000 } else { 500 })
+        ..ProptestConfig::with_cases(if is_long {
+            500_000
+        } else {
+            tier::quick_or_full(100, 500)
+        })
     }
 }
 

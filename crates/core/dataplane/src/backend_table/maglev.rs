@@ -181,6 +181,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(tier::quick_or_full(24, 256)))]
+
         #[test]
         fn shares_are_equal(ids in proptest::collection::btree_set(1u32.., 2..64)) {
             let ids: Vec<u32> = ids.into_iter().collect();

@@ -111,7 +111,7 @@ fn neither_loss_nor_a_broken_link_brings_an_accusation() {
 #[test]
 fn members_that_are_short_of_cpu_time_accuse_only_the_dead() {
     // 200 members have 1,200 events a second.
-    for share in [2, 4, 8] {
+    for share in tier::quick_or_full(vec![4], vec![2, 4, 8]) {
         let mut world = World::new(200, 1);
         world.cost = SECOND * share / 1_200;
         world.run(30 * SECOND);

@@ -17,7 +17,7 @@ use self::world::World;
 
 /// Runs a scenario on `count` nodes, after `prepare` has changed them and the first has got the address.
 fn simulate(count: usize, prepare: impl Fn(&mut [Machine]), scenario: impl Fn(&mut World)) {
-    for seed in 0..3 {
+    for seed in 0..tier::quick_or_full(1, 3) {
         let mut world = World::new(seed, count, &prepare);
         world.run(4.0);
         if !world.machines[0].spec.is_on_all {

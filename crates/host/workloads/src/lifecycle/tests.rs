@@ -27,13 +27,14 @@ const PROCESS: Process = Process {
 #[test]
 fn a_restart_of_netd_at_any_step_breaks_no_invariant() {
     let mut launches = 0;
-    for seed in 0..300 {
+    let seeds = tier::quick_or_full(50, 300);
+    for seed in 0..seeds {
         for crash in 0..RANDOM_STEPS + 30 {
             launches += World::new(seed, crash).run();
         }
     }
     assert!(
-        launches > 10_000,
+        u64::try_from(launches).unwrap() > 10_000 * seeds / 300,
         "only {launches} runs have come as far as a process"
     );
 }

@@ -1,8 +1,7 @@
 # A published port obeys Debian's ufw on n1, unless the port has a bypass.
 source "$(dirname "$0")/../prelude.sh"
 need iptables python3
-TOOLS=$TOOLS/ufw
-install_once sh -c 'apt-get download ufw && dpkg-deb --extract ufw_*.deb root && cp -a root/lib root/usr/'
+unpacked ufw
 mkdir -p host/{etc,work}
 
 # Runs in n1's network, with an /etc of its own.
@@ -13,7 +12,7 @@ ufw() {
         cd /
         mount -t tmpfs empty /run
         [ -e /etc/ufw/ufw.conf ] || cp /usr/share/ufw/iptables/* /usr/share/ufw/ufw.conf /etc/ufw/
-        PATH=/usr/sbin:/usr/bin:/sbin:/bin exec ufw "$@"' "$TOOLS/root" "$@"
+        PATH=/usr/sbin:/usr/bin:/sbin:/bin exec ufw "$@"' "$TOOLS" "$@"
 }
 
 # The managers learn of a node's firewall a little later than the node does.

@@ -148,7 +148,7 @@ pub(super) fn check(state: &State) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(tier::quick_or_full(8, 64)))]
 
     #[test]
     fn nothing_is_given_twice(steps in proptest::collection::vec(step(), 1..120)) {

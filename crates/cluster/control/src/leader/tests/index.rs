@@ -215,7 +215,7 @@ fn history(commands: &[(u8, u8, [u8; 6])]) -> Vec<(String, Vec<Object>)> {
 #[test]
 fn the_index_gives_the_answers_and_decisions_of_whole_tables() {
     let config = Config {
-        cases: 12,
+        cases: tier::quick_or_full(2, 12),
         max_shrink_iters: 50,
         failure_persistence: None,
         ..Config::default()

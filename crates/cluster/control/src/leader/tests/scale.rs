@@ -34,14 +34,15 @@ fn placed(lab: &Lab) -> usize {
 }
 
 #[test]
-fn two_thousand_published_services_of_ten_replicas_are_placed() {
+fn many_published_services_of_ten_replicas_are_placed() {
     let mut lab = lab(100);
-    for number in 10_000..12_000 {
+    let services = tier::quick_or_full(200, 2000);
+    for number in 10_000..10_000 + services {
         let spec = publishing(&format!("s{number}"), 10, number..number + 1);
         lab.command(|draft| command::create_service(draft, spec).unwrap());
     }
     lab.decide();
-    assert_eq!(placed(&lab), 20_000);
+    assert_eq!(placed(&lab), 10 * usize::try_from(services).unwrap());
 }
 
 #[test]

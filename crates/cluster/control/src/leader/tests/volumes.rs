@@ -466,7 +466,7 @@ fn check(lab: &Lab, data: &mut Option<(Id, Id)>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(33), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: tier::quick_or_full(4, 48), rng_seed: RngSeed::Fixed(33), ..ProptestConfig::default() })]
 
     #[test]
     fn a_volume_has_one_writer_whatever_happens(

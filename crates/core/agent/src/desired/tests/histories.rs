@@ -301,7 +301,7 @@ fn seeds(count: u64) -> std::ops::Range<u64> {
 
 #[test]
 fn differences_give_the_result_of_the_whole_computation() {
-    for seed in seeds(30) {
+    for seed in seeds(tier::quick_or_full(2, 30)) {
         let mut history = History::new(seed);
         let (mut store, empty) = (Store::new(port()), Topology::empty(port()));
         let (mut translator, mut names) =
@@ -385,8 +385,8 @@ fn touched(services: u16) -> [usize; 5] {
 }
 
 #[test]
-fn a_change_touches_as_many_objects_among_20000_tasks_as_among_100() {
+fn a_change_touches_as_many_objects_among_thousands_of_tasks_as_among_100() {
     let small = touched(10);
     assert_eq!(small[1..], [1, 1, 2, 2]);
-    assert_eq!(touched(2000), small);
+    assert_eq!(touched(tier::quick_or_full(200, 2000)), small);
 }

@@ -14,12 +14,13 @@ const UNMATCHED: usize = 3;
 
 #[test]
 fn one_holder_remains_after_any_faults_on_the_link_of_gossip() {
-    (0..20).for_each(|seed| run(seed, |machine| machine.address = LOCAL));
+    (0..tier::quick_or_full(3, 20)).for_each(|seed| run(seed, |machine| machine.address = LOCAL));
 }
 
 #[test]
 fn one_holder_remains_after_any_faults_on_a_second_link() {
-    (20..30).for_each(|seed| run(seed, |machine| machine.address = PUBLIC));
+    (20..tier::quick_or_full(22, 30))
+        .for_each(|seed| run(seed, |machine| machine.address = PUBLIC));
 }
 
 #[test]
@@ -27,7 +28,7 @@ fn one_holder_remains_after_any_faults_in_a_cloud() {
     let cloud = |machine: &mut Machine| {
         (machine.address, machine.hook) = (ROUTED, Some(Program::Succeeds));
     };
-    (30..40).for_each(|seed| run(seed, cloud));
+    (30..tier::quick_or_full(32, 40)).for_each(|seed| run(seed, cloud));
 }
 
 fn run(seed: u64, prepare: impl Fn(&mut Machine)) {

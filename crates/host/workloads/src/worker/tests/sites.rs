@@ -252,7 +252,7 @@ impl Sites {
         if self.chance.once_in(5) {
             spec.endpoint.mode = EndpointMode::RoundRobin;
         }
-        // None reaches 4789: `server` refuses the cluster's own ports before `control` sees them.
+        // None reaches 4789: `api_server` refuses the cluster's own ports before `control` sees them.
         let (first, step) = (self.size(&[1, 80, 5000, 30_000]), self.size(&[1, 1, 3]));
         let protocol = [Protocol::Tcp, Protocol::Udp][self.chance.below(2)];
         let mode = [PublishMode::Ingress, PublishMode::Host][self.size(&[0, 0, 1])];
@@ -366,7 +366,7 @@ fn describe(id: Id, site: &Site) -> Description {
 
 #[test]
 fn nodes_of_any_site_work_together_unless_a_network_in_use_has_their_address() {
-    for seed in 0..150 {
+    for seed in 0..tier::quick_or_full(10, 150) {
         println!("seed {seed}");
         let mut sites = Sites::create(seed);
         for number in 0..12 {
@@ -379,7 +379,8 @@ fn nodes_of_any_site_work_together_unless_a_network_in_use_has_their_address() {
 #[test]
 fn whatever_managers_accept_every_node_applies_and_publishes() {
     let (mut accepted, mut refused) = (0, 0);
-    for seed in 0..25 {
+    let seeds = tier::quick_or_full(5, 25);
+    for seed in 0..seeds {
         println!("seed {seed}");
         let mut sites = Sites::create(seed);
         for number in 0..4 {
@@ -396,7 +397,7 @@ fn whatever_managers_accept_every_node_applies_and_publishes() {
         sites.check();
     }
     assert!(
-        accepted > 30 && refused > 10,
+        5 * accepted > 6 * seeds && 5 * refused > 2 * seeds,
         "{accepted} accepted, {refused} refused"
     );
 }

@@ -95,7 +95,7 @@ fn with_networks(networks: &[&str]) -> raw::Topology {
 
 #[test]
 fn a_part_gives_what_the_whole_cluster_gives() {
-    for seed in seeds(20) {
+    for seed in seeds(tier::quick_or_full(1, 20)) {
         let mut history = History {
             unpublished: &["svc559936652", "db", "api"],
             ..History::new(seed)

@@ -82,7 +82,7 @@ fn updates_give_the_part_that_is_built_anew() {
     let (mut random, mut assignment) = (fastrand::Rng::with_seed(88), World::new().assignment());
     let (mut builder, mut kept, mut states) =
         (Builder::default(), NodePart::default(), BTreeMap::new());
-    for step in 0..3000 {
+    for step in 0..tier::quick_or_full(500, 3000) {
         if random.u8(..4) == 0 {
             let state = [
                 TaskState::Preparing,
