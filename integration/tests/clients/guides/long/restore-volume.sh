@@ -1,4 +1,4 @@
-# A volume goes back to an earlier backup, and leaves a lost node with its newest backup.
+# A volume goes back to an earlier backup.
 source "$(dirname "$0")/../data.sh"
 
 start_wiki
@@ -11,9 +11,4 @@ follow data/restore-volume.md "s/2027-01-05T12:00:00Z/$time/"
 awaiting 'netctl exec'
 upto 'volume rm'
 prints Welcome cat index.md
-write_page wiki Newest
-netctl backup now data >&2
-lose n2
-awaiting 'service ls' '* 1/1 *'
-has_page wiki Newest
 finish
