@@ -71,6 +71,14 @@ published_ports_obey_the_firewall() {
     nft insert rule inet own input ip saddr 192.0.2.2 accept
     answers 8080
     nft delete table inet own
+}
+
+# The proxy stays, so that the upgrade and the removal meet it.
+proxy_serves_a_route() {
+    timeout 300 netctl proxy create
+    timeout 300 netctl service update --route-add http://site.test=80 site
+    soon route_answers
+    same "$(ps --no-headers -o uid -C netd-proxy | xargs)" 65534
     netctl service rm site
     ip link delete uplink
     ip netns delete client
@@ -174,6 +182,10 @@ power_off_stops_containers_before_the_network() {
     grep inet $KEPT/saved
 }
 
+route_answers() {
+    ip netns exec client timeout 20 busybox wget -qO- --header 'Host: site.test' http://192.0.2.1/ | grep hello
+}
+
 tasks() {
     pgrep --full --exact 'sleep infinity'
 }
@@ -207,10 +219,10 @@ is_out_of_memory() {
 }
 
 if [ $# = 0 ]; then
-    echo 'running 15 tests'
+    echo 'running 16 tests'
     for name in installation_starts_netd docker_works_for_root_and_its_group cluster_is_created memory_of_tasks_is_limited \
         tasks_and_limits_outlive_a_restart containers_have_groups_of_version_2 published_ports_obey_the_firewall \
-        apparmor_confines_containers stack_keeps_the_socket_through_restarts image_is_built \
+        proxy_serves_a_route apparmor_confines_containers stack_keeps_the_socket_through_restarts image_is_built \
         upgrade_keeps_settings_and_tasks removal_ends_tasks_and_keeps_settings purge_removes_all_but_volumes \
         volumes_are_found_under_a_new_host_name; do
         check $name
