@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use control::State;
 use model::Id;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -124,6 +125,9 @@ where
     F: Future<Output = bool> + Send + 'static,
 {
     const STEPS: usize = 60;
+    /// The attempts share one thread, and their leases run in real time. All at once would starve each other of their quorums.
+    const AT_ONCE: usize = 4;
+    let turns = Arc::new(Semaphore::new(AT_ONCE));
     let rounds = if std::env::var_os("NETD_TEST_LONG").is_some() {
         20
     } else {
@@ -131,10 +135,16 @@ where
     };
     for _ in 0..rounds {
         let attempts: JoinSet<_> = (0..STEPS)
-            .map(|step| async move { (step, attempt(step).await) })
+            .map(|step| {
+                let turns = turns.clone();
+                async move {
+                    let _turn = turns.acquire().await.unwrap();
+                    let is_killed = timeout(Duration::from_secs(60), attempt(step)).await;
+                    (step, is_killed.unwrap())
+                }
+            })
             .collect();
-        let attempts = timeout(Duration::from_secs(60), attempts.join_all()).await;
-        let mut attempts = attempts.unwrap();
+        let mut attempts = attempts.join_all().await;
         attempts.sort_unstable();
         let killed = attempts.iter().filter(|(_, killed)| *killed).count();
         assert!((6..STEPS).contains(&killed), "{attempts:?}");
