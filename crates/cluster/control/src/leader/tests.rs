@@ -108,10 +108,25 @@ impl Lab {
         self.decide();
     }
 
+    /// Steps through some time. In the default run, only heartbeats come between a step that has changed nothing and the
+    /// leader's next timeout.
     fn pass(&mut self, time: Duration) {
+        let skips_quiet_steps = tier::quick_or_full(true, false);
         let end = self.time.after(time);
+        let mut is_quiet = false;
         while self.time < end {
-            self.step();
+            let next = self.time.after(STEP);
+            let due = self.leader.poll_timeout().map_or(end, |due| due.min(end));
+            if is_quiet && next < due {
+                self.time = next;
+                for node in self.agents.keys() {
+                    is_quiet &= !self.leader.handle_heartbeat(*node, next);
+                }
+            } else {
+                let before = self.index;
+                self.step();
+                is_quiet = skips_quiet_steps && self.index == before;
+            }
         }
     }
 

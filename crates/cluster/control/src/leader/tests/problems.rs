@@ -53,9 +53,7 @@ impl Watched {
     fn pass(&mut self, time: Duration) -> Vec<Vec<String>> {
         let (end, mut lists) = (self.lab.time.after(time), Vec::new());
         while self.lab.time < end {
-            for _ in 0..tier::quick_or_full(10, 1) {
-                self.lab.step();
-            }
+            self.lab.pass(tier::quick_or_full(10 * STEP, STEP));
             let list = self
                 .tracker
                 .list(&self.lab.state, &Observations::default(), self.lab.time);
