@@ -92,8 +92,10 @@ impl Draft {
     pub fn new_id(&mut self) -> Id {
         /// Multiplier of the 128-bit generator in O'Neill, "PCG" (2014): with any odd increment it has the full period.
         const MULTIPLIER: u128 = 0x2360_ED05_1FC6_5DA4_4385_DF64_9FCC_F645;
-        self.random = self.random.wrapping_mul(MULTIPLIER).wrapping_add(1);
-        Id::new(self.random)
+        Id::draw(|| {
+            self.random = self.random.wrapping_mul(MULTIPLIER).wrapping_add(1);
+            self.random
+        })
     }
 
     /// A new unlock key. It must not be published with an identifier of the same draft, from which it can be

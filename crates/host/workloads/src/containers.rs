@@ -308,7 +308,7 @@ impl Containers {
         let image = found.ok_or(ContainerError::NoImage(name))?;
         volumes::name_anonymous(&mut spec, &image.defaults, &self.0.volumes);
         let warnings = self.check_host(&spec, &image.defaults).await?;
-        let id = Id::new(random());
+        let id = Id::draw(random);
         let container = {
             let mut all = lock(&self.0.all);
             let name = match &spec.name {

@@ -25,6 +25,20 @@ impl Id {
         Self(random)
     }
 
+    /// A new identifier that can name a container, from the first suitable number that `random` returns.
+    ///
+    /// The first 12 digits of a container's ID are its host name. If none of them is a letter, as for one number in 281,
+    /// resolvers take the name for an IPv4 address, and programs in the container cannot look up their own name.
+    pub fn draw(mut random: impl FnMut() -> u128) -> Self {
+        loop {
+            let number = random();
+            let host_name = &number.to_be_bytes()[..6];
+            if host_name.iter().any(|byte| byte >> 4 > 9 || byte & 0xf > 9) {
+                return Self(number);
+            }
+        }
+    }
+
     /// The random number.
     #[must_use]
     pub const fn get(self) -> u128 {
@@ -86,6 +100,16 @@ mod tests {
         for number in [0, 1, 35, 36, 1 << 77, u128::MAX] {
             let text = Id::new(number).to_string();
             assert_eq!((text.len(), text.parse()), (25, Ok(Id::new(number))));
+        }
+    }
+
+    #[test]
+    fn a_drawn_identifier_gives_no_numeric_host_name() {
+        let numeric = 0x6232_5163_4675_ffff_ffff_ffff_ffff_ffff;
+        for (number, host_name) in [(0xa << 124, "a00000000000"), (0xa << 80, "00000000000a")] {
+            let mut numbers = [numeric, 0, number].into_iter();
+            let id = Id::draw(|| numbers.next().unwrap());
+            assert_eq!(&id.container_id()[..12], host_name);
         }
     }
 

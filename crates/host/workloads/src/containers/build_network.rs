@@ -32,7 +32,7 @@ impl BuildNetwork {
     pub(crate) async fn create(containers: &Containers) -> Result<Self, StartError> {
         let network = Self {
             containers: containers.clone(),
-            id: Id::new(random()),
+            id: Id::draw(random),
         };
         if let Err(error) = network.connect().await {
             network.remove().await;
